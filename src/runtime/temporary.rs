@@ -130,7 +130,7 @@ fn remove_unused(parent: &Path, prefix: &str) {
         // A pid proves little: it may be from another container, or another process may have it by now. So it counts
         // only where the owner's lock might be invisible, or where the owner may be a script that takes no lock.
         let may_be_in_use = |pid: u32| {
-            pid != std::process::id() && family::is_alive(pid) && !(trusts_locks && has_our_files(&path, prefix))
+            pid != std::process::id() && family::is_alive(pid) && !(trusts_locks && looks_like_ours(&path, prefix))
         };
         if let Some(name) = entry.file_name().to_str()
             && owner(name, prefix).is_some_and(|pid| !may_be_in_use(pid))
@@ -140,10 +140,13 @@ fn remove_unused(parent: &Path, prefix: &str) {
     }
 }
 
-/// Whether zhit has evidently used this directory: it has `CLUSTER/HOST/host.lock`, or only numbered sandboxes.
-fn has_our_files(base: &Path, prefix: &str) -> bool {
+/// Whether zhit has evidently made this directory: it has `CLUSTER/HOST/host.lock`, or only numbered sandboxes, or it
+/// is empty and private. An idle worker leaves the last kind, and in a container its pid is soon reused.
+fn looks_like_ours(base: &Path, prefix: &str) -> bool {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    if prefix == SANDBOX_PREFIX {
+    if entries(base).next().is_none() {
+        base.metadata().is_ok_and(|dir| dir.mode() & 0o777 == 0o700)
+    } else if prefix == SANDBOX_PREFIX {
         let is_sandbox = |entry: fs::DirEntry| {
             let is_number = entry
                 .file_name()
@@ -151,7 +154,7 @@ fn has_our_files(base: &Path, prefix: &str) -> bool {
                 .is_some_and(|name| name.parse::<u64>().is_ok());
             is_number && entry.file_type().is_ok_and(|kind| kind.is_dir())
         };
-        entries(base).next().is_some() && entries(base).all(is_sandbox)
+        entries(base).all(is_sandbox)
     } else {
         let mut hosts = entries(base).flat_map(|cluster| entries(&cluster.path()));
         hosts.any(|host| host.path().join(LOCK).exists())
@@ -191,7 +194,7 @@ fn has_handlers(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
-    use std::os::unix::fs::{chown, symlink};
+    use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
     use std::process::{Command, Stdio};
 
     use super::*;
@@ -257,22 +260,25 @@ mod tests {
 
     #[test]
     fn a_directory_without_our_files_stays_while_its_pid_lives() {
-        for (prefix, folders, stays) in [
-            (PREFIX, &[][..], true),
-            (PREFIX, &["results/2026"], true),
-            (SANDBOX_PREFIX, &[], true),
-            (SANDBOX_PREFIX, &["1", "results"], true),
-            (SANDBOX_PREFIX, &["1", "2/upload"], false),
+        for (prefix, mode, folders, stays) in [
+            (PREFIX, 0o755, &[][..], true),
+            (PREFIX, 0o700, &[], false),
+            (PREFIX, 0o700, &["results/2026"], true),
+            (SANDBOX_PREFIX, 0o755, &[], true),
+            (SANDBOX_PREFIX, 0o700, &[], false),
+            (SANDBOX_PREFIX, 0o700, &["1", "results"], true),
+            (SANDBOX_PREFIX, 0o700, &["1", "2/upload"], false),
         ] {
             let parent = tempfile::tempdir().unwrap();
             let mut script = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
             let dir = parent.path().join(format!("{prefix}{}", script.id()));
             fs::create_dir(&dir).unwrap();
+            fs::set_permissions(&dir, fs::Permissions::from_mode(mode)).unwrap();
             for folder in folders {
                 fs::create_dir_all(dir.join(folder)).unwrap();
             }
             remove_unused(parent.path(), prefix);
-            assert_eq!(dir.exists(), stays, "{prefix} {folders:?}");
+            assert_eq!(dir.exists(), stays, "{prefix} {mode:o} {folders:?}");
             script.wait().unwrap();
             remove_unused(parent.path(), prefix);
             assert!(!dir.exists(), "{prefix} {folders:?}");
