@@ -2,7 +2,7 @@
 """Prints what each language's ordinary containers cost a caller, sent to a C++ server (up) and received from it (down).
 
 A cell shows the caller's CPU time as a multiple of the first row's, which is that language's plain bytes, and then its memory as a multiple
-of the value's size. It needs c++, dotnet, javac, node and PHP 8.2, and must run in a Python with numpy. All languages take about 5 minutes.
+of the value's size. It needs c++, dotnet, javac, node and PHP 8.2, and must run in a Python with numpy. All languages take about 6 minutes.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from statistics import median
 
@@ -23,6 +24,7 @@ from values import clients
 from values.clients import Client, Cost
 
 ROUNDS = 3
+WARM_UPS = 4  # Together they exceed the 30 calls after which .NET optimises a method.
 SLOW_SECONDS = 0.3  # After this much CPU time, a cell gets no further round, and needs none to warm up.
 MEGABYTES = (5, 50)
 DIRECTIONS = ("up", "down")
@@ -62,9 +64,9 @@ def cell(cost: Cost | None, plain: Cost | None, size: int) -> str:
 
 def rows(versions: list[Client], sizes: list[int]) -> Iterator[list[str]]:
     plain: dict[tuple[str, int], list[Cost | None]] = {}
-    for direction in DIRECTIONS:  # All ratios depend on the first row, so the runtime must be warm by then.
-        for _ in range(2):
-            costs_of(versions, next(iter(versions[0].items)), direction, sizes[0])
+    # All ratios depend on the first row, so the runtime and its heap must be warm by then.
+    for _, direction, size in product(range(WARM_UPS), DIRECTIONS, sizes):
+        costs_of(versions, next(iter(versions[0].items)), direction, size)
     for container in versions[0].items:
         print(f"measuring {container}", file=sys.stderr)
         cells = [f"`{container}`"]
