@@ -64,7 +64,10 @@ EXCLUDED = {
 }
 
 COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
-LACKS_MAX_WAITING = ('{"self", "target"}', '{"self", "target", "max_waiting"}', "it lists all arguments of Pool, and one is new")
+
+
+def lacks_arguments(*names: str) -> tuple[str, str, str]:
+    return '{"self", "target"}', str({"self", "target", *names}), "it lists all arguments of Pool"
 
 
 def lacks_warnings(*names: str) -> tuple[str, str, str]:
@@ -79,14 +82,10 @@ CHANGED = [
     ("0.15.0/python/warnings", *lacks_warnings("fork-ignored")),
     ("0.15.0/python/failed_copies", 'sandbox=True)")[2], [True])', 'sandbox=True)")[2], [])', "the note would expose a script's secrets"),
     ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
-    (
-        "0.7.0/python/arguments",
-        '{"self", "target"}',
-        '{"self", "target", "preload", "min_processes", "shrink_after", "max_waiting"}',
-        "it lists all arguments of Pool, and four are new",
-    ),
-    ("0.[89].0/python/arguments", *LACKS_MAX_WAITING),
-    ("0.1[0-3].0/python/arguments", *LACKS_MAX_WAITING),
+    ("0.7.0/python/arguments", *lacks_arguments("preload", "min_processes", "shrink_after", "max_waiting", "output_in_errors")),
+    ("0.[89].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
+    ("0.1[0-3].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
+    ("0.1[45].0/python/arguments", *lacks_arguments("output_in_errors")),
     (
         "0.7.0/python/sandbox_lies",
         '(guards, "DECODE_SECONDS", -1)\n    with raises(ValueError, "DECODE_SECONDS")',
