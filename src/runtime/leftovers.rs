@@ -7,7 +7,7 @@
 //!   number proves nothing either, because the lock file may have been replaced.
 //! - **A process that still runs vetoes a free lock.** It must have the same container, pid and start time, which
 //!   a worker's state file records. Temporary directories have no such file, but nothing recreates them without a lock.
-//!   One that does not look like zhit's may be a script's, so the pid in its name is enough to keep it.
+//!   A directory that does not look like zhit's may be a script's, so the pid in its name is enough to keep it.
 //! - **The lock is the last of an owner's traces to go.** Without it, nobody could tell that the others are leftovers.
 //! - **Whatever cannot be removed or bound now is tried again later.** Daemons *sweep* every [`SWEEP_EVERY`].
 //!
