@@ -10,8 +10,8 @@ use std::time::Duration;
 use zhit_core::protocol::Moment;
 
 use super::pipelines::Pipelines;
-use super::program::{Program, handles_term};
-use super::selection::{Selection, is_in_our_group};
+use super::program::{Program, handles_term, is_in_our_group};
+use super::selection::Selection;
 use crate::os::clock;
 use crate::os::family::started_by;
 

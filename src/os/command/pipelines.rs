@@ -11,7 +11,6 @@ use zhit_core::protocol::Moment;
 
 use super::pipes::{OpenInputs, pipe_at};
 use super::program::Program;
-use super::selection::is_in_our_group;
 use crate::os::{Stat, clock};
 
 /// How long a reader's input stays open after its signal, so that a handler gets to run first.
@@ -42,7 +41,7 @@ impl Stage {
             reads(&self.program, writer)
                 || (writer.merges_outputs && self.writers.iter().any(|filter| reads(filter, writer)))
         };
-        self.writers.iter().any(gets_errors) || !is_in_our_group(self.program.pid)
+        self.writers.iter().any(gets_errors) || !self.program.is_in_our_group
     }
 }
 
@@ -210,6 +209,7 @@ mod tests {
             pid,
             started: 0,
             parent: 0,
+            is_in_our_group: true,
             input: input.map(Into::into),
             outputs: outputs.iter().map(Into::into).collect(),
             error_output: None,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rustix::process::Signal;
 
 use super::pipes::{Pipe, outputs_of, pipe_at};
+use crate::os::family::group_of;
 use crate::os::status::Status;
 use crate::os::{Stat, is_running, signal_process};
 
@@ -14,6 +15,7 @@ pub(super) struct Program {
     pub(super) pid: u32,
     pub(super) started: u64,
     pub(super) parent: u32,
+    pub(super) is_in_our_group: bool,
     /// Its stdin, if that is a pipe.
     pub(super) input: Option<Pipe>,
     pub(super) outputs: BTreeSet<Pipe>,
@@ -33,6 +35,7 @@ impl Program {
             pid,
             started: stat.start_ticks,
             parent: stat.parent,
+            is_in_our_group: is_in_our_group(pid),
             input: pipe_at(pid, 0),
             outputs: outputs_of(pid),
             merges_outputs: error_output.is_some() && error_output == pipe_at(pid, 1),
@@ -52,6 +55,11 @@ impl Program {
     pub(super) fn terminate(&self) {
         signal_process(self.pid, self.started, Signal::TERM);
     }
+}
+
+/// A process that has been reaped no longer has a group, so [`Program`] keeps the answer.
+pub(super) fn is_in_our_group(pid: u32) -> bool {
+    group_of(pid) == group_of(std::process::id())
 }
 
 pub(super) fn ignores_hangup(pid: u32) -> bool {

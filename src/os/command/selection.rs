@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::pipes::{Pipe, outputs_of, pipe_at};
 use super::program::{Program, ignores_hangup};
 use crate::os::Stat;
-use crate::os::family::{group_of, outlives_handler, started_by};
+use crate::os::family::{outlives_handler, started_by};
 
 /// What the choice depends on. It is collected early, because an exited process no longer shows its pipes.
 pub(super) struct Selection {
@@ -38,7 +38,7 @@ impl Selection {
         // A process in another group, as under timeout(1), normally escapes. But it must not mistake the end of its
         // writer for the end of its data, and the same then applies to its own readers.
         loop {
-            let is_chosen = |program: &mut Program| is_in_our_group(program.pid) || program.reads_any_of(&self.cut);
+            let is_chosen = |program: &mut Program| program.is_in_our_group || program.reads_any_of(&self.cut);
             let next: Vec<_> = others.extract_if(.., is_chosen).collect();
             if next.is_empty() {
                 break;
@@ -84,8 +84,4 @@ fn pipes_closed_by(program: &Program) -> BTreeSet<Pipe> {
     let children = started_by(program.pid).into_iter();
     let inputs = children.filter_map(|pid| pipe_at(pid, 0));
     inputs.filter(|input| program.outputs.contains(input)).collect()
-}
-
-pub(super) fn is_in_our_group(pid: u32) -> bool {
-    group_of(pid) == group_of(std::process::id())
 }

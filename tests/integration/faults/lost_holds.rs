@@ -253,12 +253,20 @@ fn a_loader_whose_input_is_complete_finishes_before_the_trap() {
     assert!(host.room().join("committed").exists());
 }
 
-/// If the reader waited as long as a logger does, it would see the last row.
+/// If this pipeline's reader waited as long as a logger does, it would see the last row.
+const LOAD_OF_LONG_CLEAN_UP: &str = "sh -c \"trap 'sleep 8; echo late; exit' TERM; \
+                                     echo head; while :; do sleep 0.02; done\" 2>/dev/null | \
+                                     sh -c 'read -r row; echo >$ROOM/started; exec cat' >$ROOM/output";
+
 #[test(wide("real time"))]
 fn a_loader_does_not_wait_for_a_long_clean_up() {
-    let export = "trap 'sleep 8; echo late; exit' TERM; echo head; while :; do sleep 0.02; done";
-    let script =
-        format!("sh -c \"{export}\" 2>/dev/null | sh -c 'read -r row; echo >$ROOM/started; exec cat' >$ROOM/output; :");
+    assert_eq!(output_after_loss(&format!("{LOAD_OF_LONG_CLEAN_UP}; :")), "");
+}
+
+/// The outer subshell survives, so it reaps the pipeline's shell at once, as systemd or tini would reap an orphan.
+#[test(wide("real time"))]
+fn a_loader_whose_shell_is_gone_does_not_wait_for_a_long_clean_up() {
+    let script = format!("(trap '' TERM; (trap - TERM; {LOAD_OF_LONG_CLEAN_UP}; :); :); :");
     assert_eq!(output_after_loss(&script), "");
 }
 
