@@ -64,6 +64,8 @@ EXCLUDED = {
 }
 
 COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
+RAISES_WITH_NOTE = 'sizes.call(Sizes.measure, b"a much longer upload")'
+RAISES_WITHOUT_NOTE = f"try: {RAISES_WITH_NOTE}\n... except Exception as error: del error.__notes__; raise"
 
 
 def lacks_arguments(*names: str) -> tuple[str, str, str]:
@@ -82,6 +84,12 @@ CHANGED = [
     ("0.15.0/python/warnings", *lacks_warnings("fork-ignored")),
     ("0.15.0/python/failed_copies", 'sandbox=True)")[2], [True])', 'sandbox=True)")[2], [])', "the note would expose a script's secrets"),
     ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
+    (
+        "0.8.0/python/manual",
+        '"\\n".join(examples)',
+        f'"\\n".join(examples).replace({RAISES_WITH_NOTE!r}, {RAISES_WITHOUT_NOTE!r})',
+        "the doctest of Debian's Python 3.11.2 mistakes an exception's note for its message",
+    ),
     ("0.7.0/python/arguments", *lacks_arguments("preload", "min_processes", "shrink_after", "max_waiting", "output_in_errors")),
     ("0.[89].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
     ("0.1[0-3].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
