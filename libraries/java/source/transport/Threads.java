@@ -3,7 +3,7 @@ private static final class Threads {
     private static final long IDLE_SECONDS = 5;
     private static final ExecutorService SENDERS =
             new ThreadPoolExecutor(0, Integer.MAX_VALUE, IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Threads::create);
-    private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Threads::create);
+    private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Threads::createTimer);
 
     static {
         TIMER.setKeepAliveTime(IDLE_SECONDS, TimeUnit.SECONDS);
@@ -21,6 +21,20 @@ private static final class Threads {
             return error instanceof TimeoutException;
         }
         return false;
+    }
+
+    /**
+     * The timer runs none of the application's code, and exits by itself after the last kept connection. With the application's class loader,
+     * Tomcat would report it as a leak at an undeploy.
+     */
+    private static Thread createTimer(Runnable work) {
+        Thread thread = create(work);
+        try {
+            thread.setContextClassLoader(null);
+        } catch (SecurityException ignored) {
+            // The timer works nevertheless.
+        }
+        return thread;
     }
 
     private static Thread create(Runnable work) {
