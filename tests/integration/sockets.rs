@@ -11,6 +11,7 @@ mod failures;
 mod frames;
 mod full_pools;
 mod hangs;
+mod kept;
 mod lending;
 mod listener;
 mod listener_counts;
