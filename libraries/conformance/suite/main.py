@@ -133,7 +133,7 @@ class Run:
             report = _report(conversation, variant, step, mismatch, player)
             self.stop()
             if player.was_late and plays_left:
-                print("the suite was too slow for a TLS handshake, so the conversation begins again", file=sys.stderr)
+                print("the suite was too slow for the library's timeouts, so the conversation begins again", file=sys.stderr)
                 return self._passes(conversation, variant, plays_left - 1)
             self.silences += isinstance(mismatch, Silence)
             self.reports.append(report)
