@@ -1,7 +1,9 @@
 """How the Node client names and verifies a TLS server."""
 
+from pathlib import Path
+
 import pytest
-from support import LIBRARIES
+from support import LIBRARIES, Site
 
 pytestmark = pytest.mark.needs("node")
 
@@ -60,6 +62,16 @@ def test_a_certificate_for_another_host_is_refused_even_if_the_runtime_accepts_i
     assert site.run(*client, address, "hello", env=files) == "hello\n"
     site.run(*client, address.replace("localhost", "127.0.0.1"), "hello", env=files, code=1)
     assert "ERR_TLS_CERT_ALTNAME_INVALID" in site.log("run")
+
+
+@pytest.mark.needs("openssl")
+@pytest.mark.parametrize("runtime", ["", CARELESS_RUNTIME], ids=["node", "careless"])
+def test_only_hits_with_the_same_address_and_files_resume_a_verified_session(site, runtime):
+    site.worker("--builtin", "echo")
+    address = site.tls_listener("--wait", "30s")
+    with Site() as other:
+        other.tls_listener()
+        site.run("node", "--require", site.write("runtime.cjs", runtime), Path(__file__).with_name("sessions.mjs"), address, other.folder)
 
 
 def test_the_handshake_names_the_server_only_with_a_valid_dns_name(site):

@@ -1,0 +1,56 @@
+// Which Hits resume a TLS session. Usage: sessions.mjs ADDRESS FOLDER_OF_ANOTHER_CA
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { performance } from "node:perf_hooks";
+import process from "node:process";
+import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
+
+const [address, other] = process.argv.slice(2);
+const misnamed = address.replace("localhost", "127.0.0.1");
+const files = { certificate: "own.pem", ca: "ca.pem" };
+const wrongName = { code: "ERR_TLS_CERT_ALTNAME_INVALID" };
+let now = 0;
+performance.now = () => now;
+
+function resumes(where = address, options = files) {
+  return Hit.with(where, options, async (hit) => {
+    assert.equal(String(await hit.ask("x")), "x");
+    return hit.socket.isSessionReused();
+  });
+}
+
+async function isRefusedTwice(error, where, options) {
+  await assert.rejects(resumes(where, options), error);
+  await assert.rejects(resumes(where, options), error);
+}
+
+assert.deepEqual([await resumes(), await resumes(), await resumes()], [false, true, true]);
+
+// Each session is used once, so the second round finds one for every Hit.
+const together = () => Promise.all([resumes(), resumes(), resumes()]);
+assert.deepEqual(await together(), [true, false, false]);
+assert.deepEqual(await together(), [true, true, true]);
+
+await isRefusedTwice(wrongName, misnamed);
+process.env.NODE_TLS_REJECT_UNAUTHORIZED = "0";
+await resumes(misnamed);
+delete process.env.NODE_TLS_REJECT_UNAUTHORIZED;
+await isRefusedTwice(wrongName, misnamed);
+
+for (const [option, error] of [
+  ["ca", { code: /SIGNATURE|CERT/ }],
+  ["certificate", Lost],
+]) {
+  const path = files[option];
+  assert.equal(await resumes(), true);
+  await isRefusedTwice(error, address, { ...files, [option]: `${other}/${path}` });
+  const original = fs.readFileSync(path);
+  fs.copyFileSync(`${other}/${path}`, path);
+  await isRefusedTwice(error);
+  fs.writeFileSync(path, original);
+}
+
+now = 29999;
+assert.equal(await resumes(), true);
+now = 30000;
+assert.deepEqual([await resumes(), await resumes()], [false, true]);

@@ -1,0 +1,156 @@
+"""Which Hits share loaded certificates and resume TLS sessions, against the real listener."""
+
+import asyncio
+import os
+import shutil
+import ssl
+import sys
+import time
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import zhit
+from support import Site
+
+pytestmark = pytest.mark.needs("openssl")
+
+client = sys.modules[zhit.Hit.__init__.__module__]
+THREADS = 4
+
+
+@pytest.fixture(scope="module")
+def address(shared_site):
+    shared_site.worker("--builtin", "echo", "--slots", str(THREADS))
+    return shared_site.tls_listener("--wait", "60s")
+
+
+@pytest.fixture(scope="module")
+def other_site():
+    """Has the files of another CA."""
+    with Site() as site:
+        site.tls_listener()
+        yield site
+
+
+@pytest.fixture
+def files(address, shared_site, tmp_path, monkeypatch):
+    """Copies that no Hit has loaded yet. A slow machine or an earlier test must not end the resuming."""
+    monkeypatch.setattr(client, "RELOAD_SECONDS", 3600, raising=False)
+    monkeypatch.setattr(client, "LEAKED_SESSIONS", sys.maxsize, raising=False)
+    return {option: shutil.copy(shared_site.folder / name, tmp_path) for option, name in (("certificate", "own.pem"), ("ca", "ca.pem"))}
+
+
+def resumes(address, **files):
+    with zhit.Hit(address, **files) as hit:
+        assert hit.ask(b"x") == b"x"
+        return hit.socket.session_reused
+
+
+def two_hits(address, **files):
+    return [resumes(address, **files) for _ in range(2)]
+
+
+@pytest.mark.modes("program", "gevent", "eventlet")
+def test_later_hits_resume_without_loading_the_files(address, files, monkeypatch):
+    assert not resumes(address, **files)
+    monkeypatch.setattr(ssl, "create_default_context", None)
+    assert two_hits(address, **files) == [True, True]
+
+
+def test_async_hits_resume(address, files):
+    async def page():
+        async with zhit.AsyncHit(address, **files) as hit:
+            assert await hit.ask(b"x") == b"x"
+            return hit.socket.session_reused
+
+    assert [asyncio.run(page()) for _ in range(3)] == [False, True, True]
+
+
+def test_threads_never_share_a_session(address, files):
+    assert not resumes(address, **files)
+    with ThreadPoolExecutor(THREADS) as threads:
+        resumed = list(threads.map(lambda _: resumes(address, **files), range(10 * THREADS)))
+    assert resumed.count(False) < THREADS
+
+
+def test_a_forked_child_leaves_the_sessions_to_its_parent(address, files):
+    assert not resumes(address, **files)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)  # Other tests may have left threads.
+        child = os.fork()
+    if not child:
+        is_right = False
+        try:
+            is_right = two_hits(address, **files) == [False, True]
+        finally:
+            os._exit(not is_right)
+    assert os.waitpid(child, 0)[1] == 0
+    assert resumes(address, **files)
+
+
+def test_a_session_never_serves_another_name_and_a_failed_check_leaves_none(address, files):
+    assert not resumes(address, **files)
+    for _ in range(2):
+        with pytest.raises(OSError, match="IP address mismatch"):
+            resumes(address.replace("localhost", "127.0.0.1"), **files)
+    assert resumes(address, **files)
+
+
+@pytest.mark.parametrize("how", ["another path", "overwritten", "renamed"])
+@pytest.mark.parametrize(
+    ("option", "name", "error", "text"),
+    [("ca", "ca.pem", OSError, "CERTIFICATE_VERIFY_FAILED"), ("certificate", "own.pem", zhit.Lost, "certificate")],
+)
+def test_another_file_takes_effect_at_the_next_hit(address, files, other_site, tmp_path, how, option, name, error, text):
+    assert two_hits(address, **files) == [False, True]
+    other = shutil.copy(other_site.folder / name, tmp_path / "other.pem")
+    if how == "another path":
+        files[option] = other
+    else:
+        (shutil.copy if how == "overwritten" else os.replace)(other, files[option])
+    for _ in range(2):
+        with pytest.raises(error, match=text):
+            resumes(address, **files)
+
+
+def test_a_change_to_the_default_cas_takes_effect_at_the_next_hit(address, files, other_site, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", files.pop("ca"))
+    assert two_hits(address, **files) == [False, True]
+    monkeypatch.setenv("SSL_CERT_FILE", str(other_site.folder / "ca.pem"))
+    with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
+        resumes(address, **files)
+
+
+def test_everything_is_reloaded_in_time_even_if_sessions_are_in_use(address, files, monkeypatch):
+    assert not resumes(address, **files)
+    clock = time.monotonic
+    for share, expected in (0.6, [True, True]), (1.2, [False, True]):
+        monkeypatch.setattr(time, "monotonic", lambda share=share: clock() + share * client.RELOAD_SECONDS)
+        assert two_hits(address, **files) == expected
+
+
+def test_a_hit_that_changes_its_context_affects_no_other(address, files):
+    misnamed = address.replace("localhost", "127.0.0.1")
+
+    async def page():
+        hit = zhit.AsyncHit(misnamed, **files)
+        hit.tls.check_hostname = False
+        async with hit:
+            return await hit.ask(b"x")
+
+    assert asyncio.run(page()) == b"x"
+    with pytest.raises(OSError, match="IP address mismatch"):
+        resumes(misnamed, **files)
+
+
+def test_only_a_python_that_leaks_sessions_stops_resuming(address, files, monkeypatch):
+    monkeypatch.setattr(client, "LEAKED_SESSIONS", 0)
+    assert two_hits(address, **files) == [False, not (3, 10) <= sys.version_info < (3, 12, 7)]
+
+
+def test_only_the_newest_credentials_stay_loaded(address, files, monkeypatch, tmp_path):
+    monkeypatch.setattr(client, "KEPT_CREDENTIALS", 2)
+    cas = [shutil.copy(files["ca"], tmp_path / f"{number}.pem") for number in range(3)]
+    resumed = [resumes(address, certificate=files["certificate"], ca=cas[number]) for number in (0, 1, 2, 1, 0)]
+    assert resumed == [False, False, False, True, False]
