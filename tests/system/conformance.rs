@@ -18,11 +18,11 @@ const TABLE: &str = "
     c::client           | client         | c                  |                                                               | cc
     c::server           | server         | c-server           |                                                               | cc
     c::methods          | methods-server | c-methods          |                                                               | cc german
-    dotnet::client      | client         | dotnet             | tls progress cancel                                           | dotnet openssl
-    dotnet::async       | client         | dotnet async       | tls progress cancel                                           | dotnet openssl
+    dotnet::client      | client         | dotnet             | tls progress cancel keep                                      | dotnet openssl
+    dotnet::async       | client         | dotnet async       | tls progress cancel keep                                      | dotnet openssl
     dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns failure-raises unopened-commits | dotnet
     dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
-    java::client        | client         | java               | tls progress cancel                                           | javac openssl
+    java::client        | client         | java               | tls progress cancel keep                                      | javac openssl
     java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-commits unopened-warns  | javac german
     node::client        | client         | node               | tls progress cancel                                           | node openssl
     node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-commits drop               | node german

@@ -15,6 +15,7 @@ internal static class Driver
     private const int Period = 251;
 
     private static bool s_isAsync;
+    private static readonly Dictionary<(string, string), Zhit.Credentials> s_credentials = new();
     private static Zhit s_hit;
 
     private static async Task Main(string[] arguments)
@@ -59,7 +60,7 @@ internal static class Driver
         using var cancel = new CancellationTokenSource();
         return words[0] switch
         {
-            "abilities" => "abilities tls progress cancel trickle",
+            "abilities" => "abilities tls progress cancel trickle keep",
             "open" => Open(Text(words[1]), words.Skip(2).Select(word => word.Split('=')).ToDictionary(pair => pair[0], pair => pair[1])),
             "ask" => $"reply {Hex(await AskAsync(Bytes(words[1]), null, default))}",
             "watch" => $"reply {Hex(await AskAsync(Bytes(words[1]), new Reporter(Print), default))}",
@@ -86,8 +87,19 @@ internal static class Driver
             wait: TimeOf("wait"),
             timeout: TimeOf("timeout"),
             ttl: TimeOf("ttl"),
-            credentials: Zhit.Credentials.FromFiles(TextOf("certificate"), TextOf("ca")));
+            credentials: CredentialsOf(TextOf("certificate"), TextOf("ca")));
         return "ok";
+    }
+
+    // Only Hits with the same credentials object share kept connections.
+    private static Zhit.Credentials CredentialsOf(string certificate, string ca)
+    {
+        if (!s_credentials.TryGetValue((certificate, ca), out var credentials))
+        {
+            s_credentials[(certificate, ca)] = credentials = Zhit.Credentials.FromFiles(certificate, ca);
+        }
+
+        return credentials;
     }
 
     private static async Task<byte[]> AskAsync(byte[] request, Reporter progress, CancellationToken token) =>
