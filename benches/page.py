@@ -25,6 +25,7 @@ from records import Record
 from rounds import FAULTS, MEDIUM_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
 from rpc import measure as rpc
+from rpc import tls
 from shell import measure as shell
 from starts import measure as starts
 from starts import program
@@ -120,6 +121,20 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
         "With Ice and gRPC, all web requests share one connection. The gRPC server is synchronous. Ice has no streams, so it sends "
         "overlapping 1 MB calls."
     )
+
+
+def tls_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def beside(baseline: str) -> str:
+        return times_table(tally, Task.NATIVE, {title: times for title, times in rows.items() if baseline in times}, baseline)
+
+    yield paragraph(
+        "These are the same web requests over mutual TLS with RSA certificates. They use loopback, so a real network adds its latency to "
+        "every round trip. Ice shares one connection, and zhit's Java and .NET clients keep one for each concurrent caller. zhit's Python "
+        "client connects for every web request. Python 3.10 to 3.12.6 also repeats the full handshake, which other versions avoid."
+    )
+    yield beside(rpc.ICE)
+    yield "For lack of a peer, .NET is compared with zhit's own Unix socket:"
+    yield beside(tls.UNIX)
 
 
 def python_section(results: pool.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:

@@ -15,7 +15,7 @@ from programs import measure as programs
 from real import measure as real
 from rounds import Sizes
 from roundtrip import measure as roundtrip
-from rpc import chart
+from rpc import chart, tls
 from rpc import measure as rpc
 from shell import measure as shell
 from starts import measure as starts
@@ -25,6 +25,7 @@ from values import measure as values
 
 # The ranges of a ratio that a verdict may take for granted. A test fails if new figures leave them, so that someone rewrites the verdict.
 ANY, FASTER, CLOSE, SLOWER = (0, math.inf), (0, 1), (2 / 3, 3 / 2), (1, math.inf)
+MUCH_SLOWER = (2, math.inf)
 SIZES = Sizes()
 EXECUTOR = "zhit.Executor"
 LARGE = f"{SIZES.large_bytes / 1e6:g} MB"
@@ -54,14 +55,19 @@ def from_client(label: str, row: str, language: str, assumed: tuple[float, float
     return Row(f"{label}, from {language}", rpc.title(row, language), assumed)
 
 
+def over_tls(callers: int, language: str, assumed: tuple[float, float] = ANY) -> Row:
+    return Row(tls.title(callers, language), tls.title(callers, language), assumed)
+
+
 NATIVE = Question(
     Task.NATIVE,
-    unit="web request from Python to C++",
-    gist="about as fast as Ice, and faster than gRPC",
+    unit="local web request from Python to C++",
+    gist="about as fast as Ice and faster than gRPC on one machine; over TLS, Python is much slower than Ice",
     setup=(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
-        "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice and Java's gRPC client use loopback TCP, while the "
-        "others use Unix sockets. For lack of a peer, .NET is compared with a plain socket. The rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
+        "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice, Java's gRPC client and the TLS rows use loopback "
+        "TCP, while the others use Unix sockets. For lack of a peer, .NET is compared with a plain socket or with zhit's Unix socket. The "
+        "rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
     ),
     rows=(
         from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE),
@@ -72,6 +78,11 @@ NATIVE = Question(
         from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
         Row(f"echo of {LARGE}, from .NET", values.title("byte[]", SIZES)),
+        over_tls(1, rpc.JAVA),
+        over_tls(rpc.PAGES, rpc.JAVA),
+        over_tls(1, rpc.PYTHON, MUCH_SLOWER),
+        over_tls(rpc.PAGES, rpc.PYTHON, MUCH_SLOWER),
+        over_tls(1, rpc.DOTNET),
         Row("web request in C", c.title("web request"), CLOSE, c.PROCESSES),
         Row("one call in C", c.title("call"), FASTER, c.PROCESSES),
         Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),
@@ -79,7 +90,8 @@ NATIVE = Question(
     ),
     verdict=(
         "Reserving a thread costs zhit a little for each web request, and it earns that back on the calls, except that Python callers lose to Ice "
-        "when many threads call at once. **Choose Ice or gRPC** if your "
+        "when many threads call at once. Over TLS, Java and .NET keep their connections, but Python pays for a handshake in every web "
+        "request. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
         "you only need to spread many short connections over servers that manage themselves."
     ),

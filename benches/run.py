@@ -10,10 +10,10 @@ without other work. If you name sections, the others keep their figures, dates a
 The figures of every round are saved in benches/results.json; commit it with the pages. After a change to the wording, --render rewrites
 them from that file.
 
-The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
-keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, recovery, real and jobs need some of the Debian
-packages in benches/packages.txt. .ci/install installs these packages and the SDK. The section programs installs two peers from PyPI and npm
-into ~/.cache/zhit/benches-programs, and omits a peer that it cannot install.
+The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The sections rpc
+and tls keep their builds in ~/.cache/zhit/benches-rpc, and need the SDK of .NET. All but python, recovery, real and jobs need some of the
+Debian packages in benches/packages.txt. .ci/install installs these packages and the SDK. The section programs installs two peers from PyPI
+and npm into ~/.cache/zhit/benches-programs, and omits a peer that it cannot install.
 
 --smoke only tests that the sections work. It also accepts a debug build and a busy machine, and keeps the pages only if you pass --page.
 """

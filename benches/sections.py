@@ -29,7 +29,7 @@ from ratios import Ratio
 from real import measure as real
 from rounds import TIMEOUT_SECONDS, Figures, Plan
 from roundtrip import measure as roundtrip
-from rpc import build
+from rpc import build, tls
 from rpc import measure as rpc
 from shell import measure as shell
 from starts import measure as starts
@@ -259,20 +259,28 @@ def report_rpc(plan: Plan) -> Report:
     return Report(peers, results, aims)
 
 
+def report_tls(plan: Plan) -> Report:
+    rows = tls.measure(plan)
+    titles = [tls.title(callers, rpc.JAVA) for callers in tls.CALLERS]
+    aims = [aim(f"{title}, zhit / {rpc.ICE}", Ratio.of(rows[title]["zhit"], rows[title][rpc.ICE]), "at most", 1.2) for title in titles]
+    peers = [
+        f"Ice {version('slice2cpp', '--version')}",
+        f"Python {version(build.PYTHON, '--version')}",
+        f"Java {version('java', '--version')}",
+        f".NET {version('dotnet', '--list-runtimes')}",
+    ]
+    return Report(peers, rows, aims)
+
+
 def report_values(plan: Plan) -> Report:
     return Report([f".NET {version('dotnet', '--list-runtimes')}"], values.measure(plan), [])
 
 
+RPC_TOOLS = "c++", "dotnet", "grpc_cpp_plugin", "grpc_java_plugin", "javac", "pkg-config", "protoc", "slice2cpp", "slice2java", "slice2py"
 SECTIONS = {
     "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c, page.c_section),
-    "rpc": Section(
-        "Ice and gRPC",
-        "RPC",
-        ("c++", "dotnet", "grpc_cpp_plugin", "grpc_java_plugin", "javac", "pkg-config", "protoc", "slice2cpp", "slice2java", "slice2py"),
-        ("grpc++", "protobuf"),
-        report_rpc,
-        page.rpc_section,
-    ),
+    "rpc": Section("Ice and gRPC", "RPC", RPC_TOOLS, ("grpc++", "protobuf"), report_rpc, page.rpc_section),
+    "tls": Section("Web requests over TLS", "TLS", (*RPC_TOOLS, "keytool", "openssl"), (), report_tls, page.tls_section),
     "values": Section("Large values from .NET", "Values", ("c++", "dotnet"), (), report_values, page.values_section),
     "python": Section("A class in Python", "Python", (), (), report_python, page.python_section),
     "recovery": Section("Recovery in Python", "Recovery", (), (), report_recovery, page.recovery_section),

@@ -20,7 +20,7 @@ PYTHON = "/usr/bin/python3"  # Debian's Ice works only with this one.
 COMPILERS = 2  # At a time.
 JAR_FOLDER = Path("/usr/share/java")
 JARS = (
-    *("ice-3.*", "guava", "protobuf", "perfmark-api", "jctools-core", "geronimo-annotation-1.3-spec"),
+    *("ice-3.*", "icessl-3.*", "guava", "protobuf", "perfmark-api", "jctools-core", "geronimo-annotation-1.3-spec"),
     *(f"grpc-{name}" for name in ("api", "context", "core", "netty", "protobuf", "protobuf-lite", "stub")),
     *(f"netty-{name}" for name in ("buffer", "codec", "codec-http", "codec-http2", "common", "handler", "handler-proxy")),
     *("netty-resolver", "netty-transport"),

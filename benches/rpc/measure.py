@@ -63,8 +63,9 @@ def start_server(site: servers.Servers, plan: Plan, programs: build.Programs, la
     start, server = site.start, programs.servers[subject]
     path, port = site.folder / "shop.sock", servers.free_port()
     if subject == ICE:
-        start(server, SLOTS, port, at=port)
-        return f"carts:tcp -h {servers.LOOPBACK} -p {port}"
+        endpoint = f"tcp -h {servers.LOOPBACK} -p {port}"
+        start(server, SLOTS, endpoint, at=port)
+        return f"carts:{endpoint}"
     if subject == GRPC:
         address = f"{servers.LOOPBACK}:{port}" if language == JAVA else f"unix:{path}"
         start(server, SLOTS, address, at=port if language == JAVA else path)

@@ -192,7 +192,7 @@ def test_the_summary_names_the_fastest_alternative(load):
     records["rpc"].results["Python"]["web request"]["gRPC"] = figure([0.0005] * 6)
     *_, summary, costs = generated(load, records)
     assert "| web request, from Python | 2.0 ms | gRPC 500 µs | **4.00 (4.00–4.00)** |" in summary
-    assert "| web request from Python to C++ | 2.0 ms | gRPC 500 µs |" in costs
+    assert "| local web request from Python to C++ | 2.0 ms | gRPC 500 µs |" in costs
 
 
 def test_the_summary_shows_the_worst_row_even_if_no_question_lists_it(load):

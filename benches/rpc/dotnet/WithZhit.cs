@@ -1,4 +1,4 @@
-// The client of zhit in .NET. Its argument is the socket, and measure.py describes the commands. It awaits each call, as a web server does.
+// The client of zhit in .NET. Its argument is the address, and measure.py describes the commands. It awaits each call, as a web server does.
 using System;
 using System.Diagnostics;
 using System.IO;
@@ -7,11 +7,12 @@ using System.Text.Json.Nodes;
 using System.Threading;
 using System.Threading.Tasks;
 
+var credentials = args[0].StartsWith("tls://") ? Zhit.Credentials.FromFiles("client.pfx", "ca.pem", "benchmark") : null; // See tls.py.
 Console.WriteLine("null");
 while (Console.ReadLine() is string line)
 {
     var words = JsonNode.Parse(line);
-    Console.WriteLine(new Turn(args[0], (int)words[1], (double)words[2], (bool)words[3]).Measure((string)words[0]).Result);
+    Console.WriteLine(new Turn(args[0], credentials, (int)words[1], (double)words[2], (bool)words[3]).Measure((string)words[0]).Result);
 }
 
 public record Article(int Number, string Title, double Price, bool Available);
@@ -31,20 +32,20 @@ public interface ICart
     Task Download(long size, Zhit.Into target);
 }
 
-record Turn(string Address, int Size, double Seconds, bool ChecksAll)
+record Turn(string Address, Zhit.Credentials Credentials, int Size, double Seconds, bool ChecksAll)
 {
     const int Calls = 5;
 
     public async Task<double> Measure(string load)
     {
         if (load == "pages") return await Time(Page, Size);
-        await using var hit = new Zhit(Address);
+        await using var hit = new Zhit(Address, credentials: Credentials);
         return await Time(Operation(load, await hit.As<IShop>().Cart()), 1);
     }
 
     async Task<bool> Page()
     {
-        await using var hit = new Zhit(Address);
+        await using var hit = new Zhit(Address, credentials: Credentials);
         var cart = await hit.As<IShop>().Cart();
         double sum = 0;
         for (int call = 0; call < Calls; call++) sum = await cart.Put("tea", 4, 0.25);

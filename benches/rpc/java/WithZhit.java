@@ -5,11 +5,13 @@ import java.nio.ByteBuffer;
 import java.util.Arrays;
 import java.util.List;
 
-/** The client of zhit. Its argument is the socket. */
+/** The client of zhit. Its argument is the address, and tls.py writes the files for TLS. */
 record WithZhit(Zhit hit, Zhit.Handle cart) implements Loads.Cart {
     public static void main(String[] arguments) throws Exception {
+        String address = arguments[0];
+        boolean isTls = address.startsWith("tls://");
         Loads.serve(() -> {
-            Zhit hit = Zhit.connect(arguments[0]);
+            Zhit hit = isTls ? Zhit.builder(address).certificate("client.pem").ca("ca.pem").connect() : Zhit.connect(address);
             return new WithZhit(hit, hit.call(Zhit.Handle.class, "cart"));
         });
     }

@@ -40,5 +40,6 @@ class Cart:
 
 
 if __name__ == "__main__":
-    carts: zhit.Pool[..., Any] = zhit.Pool(address=sys.argv[1])
+    certificate, ca = ("client.pem", "ca.pem") if sys.argv[1].startswith("tls://") else (None, None)  # tls.py writes them.
+    carts: zhit.Pool[..., Any] = zhit.Pool(address=sys.argv[1], certificate=certificate, ca=ca)
     serve(lambda: Cart(carts))
