@@ -126,6 +126,7 @@ internal sealed class Uploads : IDisposable
     {
         Start(_stream, new MemoryStream());
         _stream.Stalled.Wait();
+        SkipOptions();
         if (ending == "Busy" || ending == "Lost")
         {
             Send('X', ending == "Busy" ? 5 : 6, 20);
@@ -137,6 +138,16 @@ internal sealed class Uploads : IDisposable
         }
 
         Check(_link.Receive(new byte[1]) == 0, "the connection is still open");
+    }
+
+    // Reads the H frame, with which the client offers to keep the connection.
+    private void SkipOptions()
+    {
+        using (var reader = new BinaryReader(new NetworkStream(_link)))
+        {
+            Check(reader.ReadByte() == 'H', "the first frame is not H");
+            reader.ReadBytes(IPAddress.NetworkToHostOrder(reader.ReadInt32()));
+        }
     }
 
     private void Start(Stream source, Stream sink)
