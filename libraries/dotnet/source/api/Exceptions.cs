@@ -1,4 +1,9 @@
+// On .NET Framework these are serializable, because Mono replaces any other exception that leaves a proxy with a SerializationException.
+
 /// <summary>The base class of <see cref="Failed"/>, <see cref="Busy"/> and <see cref="Lost"/>.</summary>
+#if !NET
+[Serializable]
+#endif
 public abstract class ZhitException : Exception
 {
     internal ZhitException(int code, string reason)
@@ -15,9 +20,27 @@ public abstract class ZhitException : Exception
     {
         get { return Message; }
     }
+
+#if !NET
+    internal ZhitException(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+        Code = info.GetInt32("Code");
+    }
+
+    /// <inheritdoc/>
+    public override void GetObjectData(SerializationInfo info, StreamingContext context)
+    {
+        base.GetObjectData(info, context);
+        info.AddValue("Code", Code);
+    }
+#endif
 }
 
 /// <summary>This request has failed. The Hit goes on. The code 124 means that the timeout has passed.</summary>
+#if !NET
+[Serializable]
+#endif
 public class Failed : ZhitException
 {
     /// <summary>Creates the exception.</summary>
@@ -27,9 +50,22 @@ public class Failed : ZhitException
         : base(code, reason)
     {
     }
+
+#if !NET
+    /// <summary>Restores a serialized exception.</summary>
+    /// <param name="info">Its data.</param>
+    /// <param name="context">Where the data comes from.</param>
+    protected Failed(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+    }
+#endif
 }
 
 /// <summary>No slot was free in time (code 5), or the listener found no broker (4). Nothing ran, so you may try again on a new Hit.</summary>
+#if !NET
+[Serializable]
+#endif
 public class Busy : ZhitException
 {
     /// <summary>Creates the exception with the code 5.</summary>
@@ -46,9 +82,22 @@ public class Busy : ZhitException
         : base(code, reason)
     {
     }
+
+#if !NET
+    /// <summary>Restores a serialized exception.</summary>
+    /// <param name="info">Its data.</param>
+    /// <param name="context">Where the data comes from.</param>
+    protected Busy(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+    }
+#endif
 }
 
 /// <summary>The Hit has ended. Its requests are numbered from 1. You may send those after <see cref="MayHaveRun"/> again on a new Hit.</summary>
+#if !NET
+[Serializable]
+#endif
 public class Lost : ZhitException
 {
     /// <summary>Creates the exception with the code 6, for a connection that has failed.</summary>
@@ -75,9 +124,32 @@ public class Lost : ZhitException
 
     /// <summary>The number of the last request that ran, or may have run.</summary>
     public long MayHaveRun;
+
+#if !NET
+    /// <summary>Restores a serialized exception.</summary>
+    /// <param name="info">Its data.</param>
+    /// <param name="context">Where the data comes from.</param>
+    protected Lost(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+        Answered = info.GetInt64("Answered");
+        MayHaveRun = info.GetInt64("MayHaveRun");
+    }
+
+    /// <inheritdoc/>
+    public override void GetObjectData(SerializationInfo info, StreamingContext context)
+    {
+        base.GetObjectData(info, context);
+        info.AddValue("Answered", Answered);
+        info.AddValue("MayHaveRun", MayHaveRun);
+    }
+#endif
 }
 
 /// <summary>A method has failed with an error that has a name. The Hit goes on. The code is 70.</summary>
+#if !NET
+[Serializable]
+#endif
 public sealed class Raised : Failed
 {
     internal Raised(string[] names, string text, string traceback)
@@ -116,4 +188,23 @@ public sealed class Raised : Failed
         var isAtLimit = text.Contains("for a page (HANDLES)") || text.Contains(" handles; release some");
         return isAtLimit ? ". Call Dispose on each handle after its use, or declare it with `using`; its interface must extend IDisposable" : "";
     }
+
+#if !NET
+    private Raised(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+        Names = (IReadOnlyList<string>)info.GetValue("Names", typeof(object));
+        Text = info.GetString("Text");
+        Traceback = info.GetString("Traceback");
+    }
+
+    /// <inheritdoc/>
+    public override void GetObjectData(SerializationInfo info, StreamingContext context)
+    {
+        base.GetObjectData(info, context);
+        info.AddValue("Names", Names);
+        info.AddValue("Text", Text);
+        info.AddValue("Traceback", Traceback);
+    }
+#endif
 }

@@ -10,7 +10,7 @@ public const int MaxReplayBytes = 16 << 20;
 /// <summary>How long a listener may stay silent while the client connects. Then the client tries the next address.</summary>
 public const int ConnectMilliseconds = 3000;
 
-/// <summary>How long the whole TLS handshake of an asynchronous request may take.</summary>
+/// <summary>How long the whole TLS handshake of an asynchronous request may take, once the listener answers or no other is left.</summary>
 public const int HandshakeMilliseconds = 10000;
 
 /// <summary>How long the client waits for the end of a request that it has cancelled. Then it ends the Hit.</summary>
