@@ -73,10 +73,8 @@ static inline void zhit_return_records(zhit_call *call, const char *record, cons
     if (!rows.record) {
         zhitm_abort_(call, "it returns records of the type %s, which the table `records` lacks", record);
     }
-    /* A lowered ZHIT_MESSAGE_MAX must not refuse a list that fits as JSON. */
-    int has_room =
-        call->part_count < ZHIT_BUFFERS_MAX / 2 && (ZHIT_MESSAGE_MAX - call->part_bytes) / 4 >= ZHIT_LINE_MAX;
-    if (!call->accepts_columns || count < ZHIT_COLUMNS_FROM || rows.record->count == 0 || !has_room) {
+    if (!call->accepts_columns || count < ZHIT_COLUMNS_FROM || rows.record->count == 0 ||
+        !zhitm_has_room_for_cells_(call)) {
         zhitm_return_objects_(call, &rows);
         return;
     }

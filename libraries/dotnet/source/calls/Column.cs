@@ -27,7 +27,7 @@ private sealed class Column
                 break;
             case "text":
                 CheckSize(cells.Length >= rows);
-                _cells = Split(LooseUtf8.DecodeStrictly(cells, 0, cells.Length), rows);
+                _cells = Split(cells, rows);
                 break;
             default:
                 throw InvalidReply("the type " + type + " of a column is unknown");
@@ -113,15 +113,16 @@ private sealed class Column
         return optional;
     }
 
-    private string[] Split(string all, int rows)
+    private string[] Split(byte[] all, int rows)
     {
         var texts = new string[rows];
         var start = 0;
         for (var row = 0; row < rows; row++)
         {
-            var end = all.IndexOf('\0', start);
+            var end = Array.IndexOf(all, (byte)0, start);
             CheckSize(end >= 0);
-            texts[row] = IsNull(row) ? null : all.Substring(start, end - start);
+            var text = LooseUtf8.DecodeStrictly(all, start, end - start);
+            texts[row] = IsNull(row) ? null : text;
             start = end + 1;
         }
 

@@ -40,7 +40,7 @@ private sealed class Target
         return Known.GetOrAdd(type, one => new Target(one));
     }
 
-    // Returns false if a part of the type, such as `object`, takes a container as it is. The caller would then see a Table.
+    // Returns false if a part of the type, such as `object`, takes a container as it is. The caller would then see a Table or CompactList.
     public static bool IsTyped(Type type, HashSet<Type> seen)
     {
         if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))

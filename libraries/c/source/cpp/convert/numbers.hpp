@@ -16,6 +16,15 @@ template <class T> struct numeric {
     void (*write_array)(zhit_call *, const T *, size_t);
 };
 
+/** Widening 16-bit items may run out of memory. */
+inline int *read_ints(zhit_call *call, int index) {
+    int *numbers = zhit_ints(call, index);
+    if (!numbers) {
+        throw_if_failed(call);
+    }
+    return numbers;
+}
+
 template <class T> constexpr auto numeric_of() {
     if constexpr (std::is_same_v<T, double>) {
         return numeric<T>{"double", zhit_double, zhit_doubles, zhit_return_doubles};
@@ -26,7 +35,7 @@ template <class T> constexpr auto numeric_of() {
     } else if constexpr (std::is_same_v<T, uint8_t>) {
         return numeric<T>{"uint8", zhit_uint8, zhit_uint8s, zhit_return_uint8s};
     } else if constexpr (std::numeric_limits<T>::digits <= std::numeric_limits<int>::digits) {
-        return numeric<int>{"int", zhit_int, zhit_ints, zhit_return_ints};
+        return numeric<int>{"int", zhit_int, read_ints, zhit_return_ints};
     } else {
         return numeric<int64_t>{"int64", zhit_int64, zhit_int64s, zhit_return_int64s};
     }
