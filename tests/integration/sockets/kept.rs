@@ -130,7 +130,7 @@ fn each_hit_on_a_kept_connection_starts_afresh_and_frees_its_slot() {
 
 #[test]
 fn a_request_that_is_sent_before_the_listener_has_answered_never_runs() {
-    let host = Host::with_script(1, &[], "cat >> ledger; cat ledger");
+    let host = Host::with_script(1, &[], "cat >>$ROOM/ledger; cat $ROOM/ledger");
     let site = Site::new(host, &[]);
     let mut caller = Caller::idle(site.dial());
     let hasty = [b"A\0\0\0\x08", TOKEN, b"E\0\0\0\x05hasty"].concat();
