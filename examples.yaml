@@ -57,13 +57,14 @@ pools:
     handler: [sort]
     on_broadcast: echo cleared       # each worker runs this command once for zhit broadcast
 ---
-# Two hosts with keys, and a web server that may use one pool (docs/security.md). To get its key, run `zhit keygen` on each machine.
+# Two hosts with keys, and two web servers that may use one pool (docs/security.md). To get its key, run `zhit keygen` on each machine.
 cluster: shop
 hosts:
   alpha: {address: 192.0.2.4:7420, key: zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la}
   beta: {address: 192.0.2.5:7420, key: zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq43mmg7}
 access:
   web: {key: zhit1r9kylv4cu34jepmr688xyp0ved6r3xfk89twkcswwjmtxr6s2e2qmp4zxs, pools: [render], hits: 20}
+  web1: {pools: [render]}            # connects over TLS, with a certificate for this name, so it needs no key
 pools:
   render:
     handler: [sort]

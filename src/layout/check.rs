@@ -19,6 +19,10 @@ const SAMPLE_KEYS: [&str; 3] = [
 /// The path of keys to an invalid value, and what is wrong with it.
 pub type InvalidValue = (Vec<String>, String);
 
+/// The maximum number of guests without a key. Their entries can be longer in MANAGED than in the file, so a layout
+/// with many more could overflow the frame in which `zhit reload` learns whom a host admits.
+const KEYLESS_GUESTS_MAX: usize = 4000;
+
 fn path<const N: usize>(keys: [&str; N]) -> Vec<String> {
     keys.map(str::to_owned).to_vec()
 }
@@ -94,6 +98,14 @@ fn check_pools(layout: &Layout) -> Result<(), InvalidValue> {
 fn check_keys(layout: &Layout) -> Result<(), InvalidValue> {
     if let Some(name) = layout.access.keys().find(|name| layout.hosts.contains_key(*name)) {
         let cause = format!("{name} is also the name of a host: choose another name for this guest");
+        return Err((path(["access", name]), cause));
+    }
+    let mut keyless = layout.access.iter().filter(|(_, guest)| guest.keys.is_empty());
+    if let Some((name, _)) = keyless.nth(KEYLESS_GUESTS_MAX) {
+        let cause = format!(
+            "a cluster can have at most {KEYLESS_GUESTS_MAX} guests without a key: let web servers share a name in their \
+             certificates"
+        );
         return Err((path(["access", name]), cause));
     }
     let mut owners = BTreeMap::new();

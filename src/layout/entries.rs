@@ -218,11 +218,17 @@ impl Kind for Guest {
     fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
         let keys = GuestKeys::of_keys(keys)?;
         let guest = Self {
-            keys: optional(keys.key).ok_or_else(|| A::Error::missing_field("key"))?,
+            keys: optional(keys.key).unwrap_or_default(),
             pools: names(keys.pools),
             hits: optional(keys.hits),
             operator: optional(keys.operator).unwrap_or_default(),
         };
+        if guest.operator && guest.keys.is_empty() {
+            return Err(A::Error::custom(
+                "an operator needs a key, because zhit's commands do not use certificates: run zhit keygen on the operator's \
+                 machine, and write its output here, as key: zhit1…",
+            ));
+        }
         let has_limits = !guest.pools.is_empty() || guest.hits.is_some();
         if guest.operator && has_limits {
             return Err(A::Error::custom(

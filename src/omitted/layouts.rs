@@ -1,8 +1,8 @@
 //! Compares the layouts of the hosts that one reload has reached, to find those that missed a change. Pure.
 //!
 //! Hosts may differ on purpose: each can have its own pools or guests, or try a layout first. The difference that
-//! matters most is a key that the reload removed on one host and not on another. The command's own file plays no part,
-//! because an operator's copy need not list any guests.
+//! matters most is a key or guest that the reload removed on one host and not on another. The command's own file plays
+//! no part, because an operator's copy need not list any guests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,15 @@ pub(crate) struct Layouts {
     admitted: BTreeMap<LayoutDigest, Vec<Admitted>>,
 }
 
-/// The hosts on which a removed key may still work.
+/// Something that gets its owner into a host.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Credential<'a> {
+    Key(&'a [u8]),
+    /// Listeners admit a certificate by its name, whether or not the guest's entry has a key.
+    Certificate(&'a str),
+}
+
+/// The hosts on which a removed key or certificate may still work.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct OldKeys {
     pub(crate) certain: Vec<String>,
@@ -46,28 +54,42 @@ impl Layouts {
         self.admitted.insert(layout, admitted);
     }
 
-    /// Whether the change from one known layout to another removes a key.
-    pub(crate) fn removes_key(&self, before: LayoutDigest, after: LayoutDigest) -> bool {
-        !self.keys_removed_by(&before, &after).is_empty()
+    /// The guests that lack a key in any of the layouts, and can therefore only be meant for TLS.
+    fn keyless_guests(&self) -> BTreeSet<&str> {
+        let entries = self.admitted.values().flatten();
+        let keyless = entries.filter(|entry| is_guest(entry) && entry.keys.is_empty());
+        keyless.map(|entry| entry.name.as_str()).collect()
     }
 
-    fn keys_removed_by(&self, before: &LayoutDigest, after: &LayoutDigest) -> Vec<&[u8]> {
+    pub(crate) fn has_keyless_guests(&self) -> bool {
+        !self.keyless_guests().is_empty()
+    }
+
+    /// Whether the change from one known layout to another removes a key, or a guest without one.
+    pub(crate) fn revokes(&self, before: LayoutDigest, after: LayoutDigest) -> bool {
+        !self.removed_by(&before, &after).is_empty()
+    }
+
+    /// A guest that has a key everywhere is tracked by that key alone, so renaming it revokes nothing.
+    fn removed_by(&self, before: &LayoutDigest, after: &LayoutDigest) -> Vec<Credential<'_>> {
         let (Some(before), Some(after)) = (self.admitted.get(before), self.admitted.get(after)) else {
             return Vec::new();
         };
-        let kept: BTreeSet<&[u8]> = after.iter().flat_map(keys_of).collect();
-        before
-            .iter()
-            .flat_map(keys_of)
-            .filter(|key| !kept.contains(key))
-            .collect()
+        let keyless = self.keyless_guests();
+        let is_tracked = |credential: &Credential<'_>| match credential {
+            Credential::Key(_) => true,
+            Credential::Certificate(name) => keyless.contains(name),
+        };
+        let kept: BTreeSet<_> = after.iter().flat_map(credentials_of).collect();
+        let all = before.iter().flat_map(credentials_of).filter(is_tracked);
+        all.filter(|credential| !kept.contains(credential)).collect()
     }
 
     /// Adds each host that differs from the others to `omitted`, for its most serious difference. `has_keys` is set if
     /// the cluster uses keys.
     pub(crate) fn compare(&self, has_keys: bool, omitted: &mut Omitted) -> OldKeys {
         let mut rest: Vec<&Change> = self.changes.iter().collect();
-        let removed = self.removed_keys();
+        let removed = self.removed();
         let certain = self.find_revoked(&removed, omitted);
         rest.retain(|change| !certain.contains(&change.host));
         let mut possible = Vec::new();
@@ -80,37 +102,51 @@ impl Layouts {
         OldKeys { certain, possible }
     }
 
-    /// The keys that the reload removed, each with the first host that did so.
-    fn removed_keys(&self) -> BTreeMap<&[u8], &str> {
+    /// The credentials that the reload removed, each with the first host that did so.
+    fn removed(&self) -> BTreeMap<Credential<'_>, &str> {
         let mut removed = BTreeMap::new();
         let mut seen = BTreeSet::new();
         for Change { host, before, after } in &self.changes {
             if seen.insert((before, after)) {
-                for key in self.keys_removed_by(before, after) {
-                    removed.entry(key).or_insert(host.as_str());
+                for credential in self.removed_by(before, after) {
+                    removed.entry(credential).or_insert(host.as_str());
                 }
             }
         }
         removed
     }
 
-    fn find_revoked(&self, removed: &BTreeMap<&[u8], &str>, omitted: &mut Omitted) -> Vec<String> {
+    fn find_revoked(&self, removed: &BTreeMap<Credential<'_>, &str>, omitted: &mut Omitted) -> Vec<String> {
         let mut all = Vec::new();
         for (layout, group) in group_by(&self.changes, |change| change.after) {
-            let mut owners = Vec::new();
+            let mut key_owners = Vec::new();
+            let mut certificate_owners = Vec::new();
             let mut removers = Vec::new();
             for entry in self.admitted.get(&layout).into_iter().flatten() {
-                for host in keys_of(entry).filter_map(|key| removed.get(key)) {
-                    owners.push(entry.name.clone());
+                for (credential, host) in credentials_of(entry).filter_map(|one| Some((one, removed.get(&one)?))) {
+                    match credential {
+                        Credential::Key(_) => key_owners.push(entry.name.clone()),
+                        Credential::Certificate(name) => certificate_owners.push(name.to_owned()),
+                    }
                     removers.push((*host).to_owned());
                 }
             }
-            if !owners.is_empty() {
+            if !removers.is_empty() {
+                let kinds = [("a key", key_owners), ("the certificate", certificate_owners)];
+                let found = kinds.iter().filter(|(_, owners)| !owners.is_empty());
+                let what: Vec<_> = found
+                    .map(|(kind, owners)| format!("{kind} of {}", fold(owners)))
+                    .collect();
+                let (work, it) = if what.len() == 1 {
+                    ("works", "it")
+                } else {
+                    ("work", "them")
+                };
                 let hosts = names(&group);
                 let why = format!(
-                    "a key of {} still works on {}, although this reload removed it on {}; copy the new layout to {1}, and \
-                     reload again with --strict",
-                    fold(&owners),
+                    "{} still {work} on {}, although this reload removed {it} on {}; copy the new layout to {1}, and reload \
+                     again with --strict",
+                    what.join(" and "),
                     fold(&hosts),
                     fold(&removers)
                 );
@@ -188,8 +224,13 @@ fn find_parted(changes: &[&Change], omitted: &mut Omitted) {
     }
 }
 
-fn keys_of(entry: &Admitted) -> impl Iterator<Item = &[u8]> {
-    entry.keys.iter().map(|key| key.as_slice())
+const fn is_guest(entry: &Admitted) -> bool {
+    entry.rights.is_some()
+}
+
+fn credentials_of(entry: &Admitted) -> impl Iterator<Item = Credential<'_>> {
+    let keys = entry.keys.iter().map(|key| Credential::Key(key.as_slice()));
+    keys.chain(is_guest(entry).then_some(Credential::Certificate(&entry.name)))
 }
 
 fn names(changes: &[&Change]) -> Vec<String> {
@@ -222,8 +263,9 @@ fn take_usual<K: Ord + Copy>(groups: &mut BTreeMap<K, Vec<&Change>>) -> Option<(
 mod tests {
     use super::*;
 
-    /// Each layout is a word with one letter for each guest, whose key is that letter. A digit stands for other
-    /// settings. A host whose name begins with `old` reports only hashes.
+    /// Each layout is a word with one letter for each guest, whose key is that letter. A capital is the same
+    /// guest without a key, and a digit stands for other settings. A host whose name begins with `old` reports only
+    /// hashes.
     fn compare(hosts: &[(&str, &str, &str)]) -> (OldKeys, Vec<String>) {
         let mut layouts = Layouts::default();
         for (host, before, after) in hosts {
@@ -231,8 +273,8 @@ mod tests {
             layouts.add_change(host, digests[0], digests[1]);
             for (word, digest) in [before, after].into_iter().zip(digests) {
                 let guests = word.bytes().filter(u8::is_ascii_alphabetic).map(|letter| Admitted {
-                    name: char::from(letter).to_string(),
-                    keys: vec![[letter; 32].into()],
+                    name: char::from(letter.to_ascii_lowercase()).to_string(),
+                    keys: Vec::from_iter(letter.is_ascii_lowercase().then(|| [letter; 32].into())),
                     rights: Some(0),
                 });
                 if !host.starts_with("old") {
@@ -256,6 +298,8 @@ mod tests {
             [("one", "a1", "a3"), ("old", "a2", "a2")],
             [("old1", "ab", "a"), ("old2", "ab", "a")],
             [("one", "a", "a"), ("two", "ab", "a")],
+            [("one", "aB", "a"), ("two", "aB", "a")],
+            [("one", "ab", "aB"), ("two", "ab", "aB")],
         ] {
             assert_eq!(compare(&hosts), (OldKeys::default(), Vec::new()), "{hosts:?}");
         }
@@ -281,6 +325,38 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_guest_is_found_by_its_name_if_either_host_lists_it_without_a_key() {
+        let certificate = "the certificate of b still works on two, although this reload removed it on one";
+        for (before, after, missed, note) in [
+            ("aB", "a", "aB", certificate),
+            ("aB", "a", "ab", certificate),
+            ("ab", "a", "aB", certificate),
+            (
+                "ab",
+                "aB",
+                "ab",
+                "a key of b still works on two, although this reload removed it on one",
+            ),
+            (
+                "aB",
+                "",
+                "aB",
+                "a key of a and the certificate of b still work on two, although this reload removed them on one",
+            ),
+        ] {
+            let mut hosts = [("one", before, after), ("two", missed, missed)];
+            for _ in 0..2 {
+                let (old_keys, notes) = compare(&hosts);
+                assert_eq!(old_keys.certain, ["two"], "{hosts:?}");
+                assert_eq!(notes, [note]);
+                hosts.reverse();
+            }
+        }
+        let (old_keys, _) = compare(&[("one", "aB", "a"), ("old", "ab", "ab")]);
+        assert_eq!(old_keys.possible, ["old"]);
+    }
+
+    #[test]
     fn other_differences_name_both_sides() {
         for (hosts, note) in [
             (
@@ -289,6 +365,10 @@ mod tests {
             ),
             (
                 [("one", "a", "a"), ("two", "a", "ab")],
+                "the layouts on one and on two disagree about b under hosts or access",
+            ),
+            (
+                [("one", "aB", "aB"), ("two", "aB", "ab")],
                 "the layouts on one and on two disagree about b under hosts or access",
             ),
             (

@@ -114,11 +114,16 @@ fn ask(host: &Host, address: &str, name: &str) -> Reply {
 fn a_certificate_decides_what_a_client_may_use() {
     let host = Host::serving(2, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web1", "web2", "web3"]);
-    let guest = |name: &str, more: &str| {
-        let key = host.zhit(&["keygen", "--out", &file(&host, name)]).run().code(0).text();
-        format!("  {name}: {{key: {}, {more}}}\n", key.trim())
-    };
-    let guests = guest("web1", "pools: [default], hits: 1") + &guest("web2", "pools: [other]");
+    // It makes no difference whether a guest also has a key.
+    let key = host
+        .zhit(&["keygen", "--out", &file(&host, "web2")])
+        .run()
+        .code(0)
+        .text();
+    let guests = format!(
+        "  web1: {{pools: [default], hits: 1}}\n  web2: {{key: {}, pools: [other]}}\n",
+        key.trim()
+    );
     let layout = host.room().join("layout.yaml");
     fs::write(&layout, format!("cluster: default\naccess:\n{guests}")).expect("a layout");
     let (listener, address) = listener(&host, &["--layout", &file(&host, "layout.yaml")]);

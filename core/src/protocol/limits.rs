@@ -201,8 +201,8 @@ pub const PONG_WORKERS_MAX: usize = 4096;
 /// The maximum number of hosts listed in one PONG: more than a layout can have.
 pub const PONG_HOSTS_MAX: usize = 4096;
 
-/// The maximum number of hosts and guests in one MANAGED. A layout of 1 MiB has no room for more keys, and its entries
-/// are shorter in the message than in the file, so they fit into a frame.
+/// The maximum number of hosts and guests in one MANAGED. A layout of 1 MiB has no room for more keys. Entries with
+/// a key are shorter in the message than in the file, and a layout limits the others, so they fit into a frame.
 pub const ADMITTED_LISTED_MAX: usize = 32_768;
 
 /// The maximum number of processes in one MANAGED. With the longest notes, they still fit into a frame.

@@ -59,6 +59,11 @@ impl<'a> Findings<'a> {
         self.is_pool_private
     }
 
+    /// Whether a reloaded host has or had guests that only use TLS. Even a cluster without keys can have those.
+    pub(super) fn has_keyless_guests(&self) -> bool {
+        self.layouts.has_keyless_guests()
+    }
+
     /// Returns the layout of the host that sent `pong`, if it is to be compared with the other hosts'.
     pub(super) fn look_before(
         &mut self,
@@ -124,14 +129,14 @@ impl<'a> Findings<'a> {
             && let Some(after) = self.record_layout(&pong, inventory)
         {
             self.layouts.add_change(host.name, before, after);
-            if self.layouts.removes_key(before, after) {
+            if self.layouts.revokes(before, after) {
                 self.check_other_files(host.name, processes, report);
             }
         }
         Ok(())
     }
 
-    /// The hosts are compared by their brokers, but a listener or worker admits keys by its own layout file.
+    /// The hosts are compared by their brokers, but a listener or worker admits guests by its own layout file.
     fn check_other_files(&mut self, host: &str, processes: &[Reloaded], report: &mut Report) {
         let broker = processes.iter().find(|process| process.pool.is_empty());
         let Some(of_broker) = broker.and_then(|broker| broker.text) else {
@@ -145,8 +150,13 @@ impl<'a> Findings<'a> {
             .collect();
         if !others.is_empty() {
             let hosts = [host.to_owned()];
+            let what = if self.has_keyless_guests() {
+                "key or certificate"
+            } else {
+                "key"
+            };
             let why = format!(
-                "a removed key may still work on {host}, where the broker's layout is not that of {}; remove it there too",
+                "a removed {what} may still work on {host}, where the broker's layout is not that of {}; remove it there too",
                 others.join(", ")
             );
             self.omitted.add(What::Host, &hosts, why);

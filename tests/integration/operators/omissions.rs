@@ -298,6 +298,50 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_a_strict_r
     site.stop();
 }
 
+#[test(wide("CPU time"))]
+fn a_reload_names_each_host_that_still_admits_a_guest_without_a_key() {
+    let site = Site::start();
+    let reload = |flags: &str| site.on("ann").sh(&format!("zhit reload --all --layout-only {flags}"));
+    let admit_on = |hosts: &[&str]| {
+        for name in &NAMES[..3] {
+            let entry = if hosts.contains(name) {
+                "  iis: {pools: [default]}\n"
+            } else {
+                ""
+            };
+            site.on(name)
+                .receive(&site.layout().replace("access:\n", &format!("access:\n{entry}")));
+        }
+    };
+    admit_on(&NAMES);
+    reload("--strict").code(0).quiet();
+    admit_on(&["beta", "gamma"]);
+    let missed = reload("--strict --json").code(3);
+    let missed = missed.says("the certificate of iis still works on beta,gamma");
+    assert_eq!(summary(&missed)["old_keys"], serde_json::json!(["beta", "gamma"]));
+    admit_on(&[]);
+    reload("--except gamma").code(0).says("may still have access on gamma,");
+    reload("--strict").code(0).quiet();
+
+    // The brokers agree, but a listener reads another file.
+    admit_on(&NAMES);
+    reload("--strict").code(0).quiet();
+    let alpha = &site.on("alpha").host;
+    let [socket, copy] = ["web.sock", "copy.yaml"].map(|name| alpha.room().join(name));
+    fs::copy(&site.on("alpha").layout, &copy).unwrap();
+    let words = ["listen", socket.to_str().unwrap(), "--layout", copy.to_str().unwrap()];
+    let listener = alpha.zhit(&words).start();
+    alpha.wait_for("the listener's heartbeat", |pong| {
+        pong.state.iter().any(|state| !state.listeners.is_empty())
+    });
+    admit_on(&[]);
+    reload("--strict")
+        .code(3)
+        .says("a removed key or certificate may still work on alpha");
+    listener.end_by(Signal::TERM).code(0);
+    site.stop();
+}
+
 #[test(wide("real time"))]
 fn a_revocation_names_a_listener_that_reads_another_file() {
     let site = Site::start();
