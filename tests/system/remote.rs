@@ -67,7 +67,7 @@ pub(crate) fn trials() -> Vec<Test> {
         })
         .chain([
             test(&["python3", "php", "node"], callers_in_three_languages_share_a_session),
-            test(&["System.Web", "openssl"], a_caller_in_iis_streams_its_body_to_a_method),
+            test(&["System.Web", "openssl"], the_iis_example_tells_its_errors_apart),
         ])
         .collect()
 }
@@ -254,10 +254,15 @@ fn install(source: &str, directory: &Path) {
     fs::copy(example(source), directory.join(name)).expect("a copy");
 }
 
-fn a_caller_in_iis_streams_its_body_to_a_method() {
+fn the_iis_example_tells_its_errors_apart() {
     let counter = compile("cc", "examples/iis/server.c", &["-Ilibraries/c"]);
     let mut remote = Remote::new(&counter);
     let working = remote.listen_as("host", &["--wait", "30s"]);
+    let layout = remote.host.room().join("others.yaml");
+    fs::write(&layout, "cluster: default\naccess: {web2: {pools: [default]}}\n").expect("a layout");
+    let refusing = remote.listen_as("host", &["--layout", layout.to_str().expect("a path")]);
+    // This listener answers nothing while it waits for a worker, so only the page's deadline can end the call.
+    let waiting = remote.listen_as("host", &["--pool", "absent", "--wait", "1h"]);
     let (_socket, dead) = dead();
     let site: PathBuf = remote.host.room().join("site");
     install("iis/count.ashx", &site);
@@ -268,18 +273,24 @@ fn a_caller_in_iis_streams_its_body_to_a_method() {
     for name in ["web1.pfx", "ca.pem"] {
         fs::copy(certificate(name), site.join("App_Data").join(name)).expect("a copy");
     }
-    let caller = site.join("bin/Page.exe");
-    let caller = caller.to_str().expect("a path");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/Page.cs");
-    let out = format!("-out:{caller}");
-    let compiler = remote.host.run_program("mcs", &["-r:System.Web.dll", &out, source]);
+    let [caller, upload] = ["bin/Post.exe", "upload.txt"].map(|name| site.join(name).display().to_string());
+    fs::write(&upload, "one twö\nthree").expect("a file");
+    // This check fails a page that leaves it to the client to read the upload from the visitor.
+    let read = "return _body.Read(";
+    let check = r#"if (Environment.StackTrace.Contains(" Zhit")) throw new Exception("the upload was not saved");"#;
+    let post = fs::read_to_string(example("iis/Post.cs")).expect("the source");
+    assert!(post.contains(read));
+    let (out, source) = (format!("-out:{caller}"), site.join("Post.cs").display().to_string());
+    fs::write(&source, post.replace(read, &format!("{check} {read}"))).expect("a file");
+    let compiler = remote.host.run_program("mcs", &["-r:System.Web.dll", &out, &source]);
     compiler.run().code(0);
 
-    let ask = |addresses: &str| -> String {
+    let ask = |addresses: &str, deadline: &str| -> String {
         let settings = fs::read_to_string(example("iis/web.config")).expect("the settings");
         let settings = settings.replace("tls://alpha:7000,tls://beta:7000", addresses);
+        let settings = settings.replace("00:01:30", deadline);
         fs::write(site.join("web.config"), settings).expect("the settings are written");
-        let words = [caller, site.to_str().expect("a path"), "count.ashx", "one twö\nthree"];
+        let words = [&caller, "count.ashx", &upload];
         // ASP.NET compiles count.ashx into the temporary directory.
         let start = remote
             .host
@@ -287,7 +298,17 @@ fn a_caller_in_iis_streams_its_body_to_a_method() {
             .env("TMPDIR", remote.host.room());
         start.run().code(0).text()
     };
-    assert_eq!(ask(&format!("{dead},{working}")), "200 3 words, 13 characters\n");
-    assert_eq!(ask(&dead), "503 The server is busy. Please try again in a second.\n");
+    let ample = "00:02:00";
+    let counted = ask(&format!("{dead},{working}"), ample);
+    assert_eq!(counted, "3 words, 13 characters\nHTTP 200\n");
+    assert_eq!(ask(&dead, ample), "The server cannot be reached.\nHTTP 503\n");
+    assert_eq!(
+        ask(&refusing, ample),
+        "This site has no access to the server.\nHTTP 500\n"
+    );
+    assert_eq!(
+        ask(&waiting, "00:00:03"),
+        "The server failed or stopped answering.\nHTTP 502\n"
+    );
     remote.stop();
 }
