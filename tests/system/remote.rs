@@ -299,8 +299,8 @@ fn the_iis_example_tells_its_errors_apart() {
         start.run().code(0).text()
     };
     let ample = "00:02:00";
-    let counted = ask(&format!("{dead},{working}"), ample);
-    assert_eq!(counted, "3 words, 13 characters\nHTTP 200\n");
+    let response = ask(&format!("{dead},{working}"), ample);
+    assert_eq!(response, "3 words, 13 characters\nHTTP 200\n");
     assert_eq!(ask(&dead, ample), "The server cannot be reached.\nHTTP 503\n");
     assert_eq!(
         ask(&refusing, ample),
