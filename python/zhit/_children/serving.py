@@ -75,6 +75,7 @@ def main() -> None:
         report,
         serve=functools.partial(_serve, hits, frames, broadcasts),
         preloads="preload" in plan["recipe"],
+        before_setup=functools.partial(nesting.allow_private_pools, plan["recipe"]["name"]),
     )
 
 
