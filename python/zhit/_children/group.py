@@ -42,7 +42,8 @@ class Limits(NamedTuple):
 class Group:
     def __init__(self, name: str, plan: bytes, limits: Limits, load: Load | None) -> None:
         self._name, self._plan, self._limits, self._load = name, plan, limits, load
-        self._spawn = partial(Process, name, os.getcwd(), dict(os.environ))
+        self.directory = os.getcwd()
+        self._spawn = partial(Process, name, self.directory, dict(os.environ))
         self._changed = threading.Condition()
         self._waiting: deque[Lease] = deque()
         self._idle = 0  # The number of threads waiting for a Hit.

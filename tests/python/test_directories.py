@@ -1,0 +1,82 @@
+"""Servers don't follow `os.chdir`, so a pool warns when an argument names a file that they would miss."""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import zhit
+from support import Site
+
+pytestmark = pytest.mark.modes("program", "children")
+
+FILES = """
+class Files:
+    def take(self, *args, **kwargs):
+        pass
+    @classmethod
+    def load(cls, path):
+        pass
+"""
+
+
+@pytest.fixture(scope="module")
+def pool(shared_here: Site) -> Iterator[Any]:
+    shared_here.write("files.py", FILES)
+    (other := shared_here.folder / "other").mkdir()
+    for path in shared_here.folder / "both.txt", other / "both.txt", other / "new.txt":
+        path.touch()
+    (other / "files.py").symlink_to("../files.py")
+    with zhit.Pool("files:Files", wait=60) as pool:
+        yield pool
+
+
+@pytest.fixture(autouse=True)
+def restore(pool: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(".")
+
+
+CALLS: dict[str, Callable[[Any], object]] = {
+    "text": lambda pool: pool.call("take", 1, "both.txt"),
+    "keyword": lambda pool: pool.call("take", path=Path("new.txt")),
+    "asyncio": lambda pool: asyncio.run(pool.call_async("take", "both.txt")),
+    "chunk": lambda pool: list(pool.map("take", ["word", "both.txt"], chunksize=2)),
+    "ask_all": lambda pool: pool.ask_all("load", "both.txt"),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_another_file_warns_once_and_is_never_an_error(
+    pool: Any, call: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ZHIT_WARNINGS", "error")
+    os.chdir("other")
+    for _ in range(2):
+        CALLS[call](pool)
+    assert capsys.readouterr().err.count("[directory-left]") == 1
+
+
+def test_a_change_inside_a_block_counts(pool: Any, capsys: pytest.CaptureFixture[str]) -> None:
+    with pool.open() as files:
+        files.take("both.txt")
+        assert capsys.readouterr().err == ""
+        os.chdir("other")
+        files.take("both.txt")
+    assert "[directory-left]" in capsys.readouterr().err
+
+
+def test_other_arguments_do_not_warn(pool: Any, capsys: pytest.CaptureFixture[str]) -> None:
+    os.chdir("other")
+    pool.call("take", "missing.txt", "files.py", os.path.abspath("new.txt"), ".", "", "a\0b", "\ud800", "x" * 300, "x" * 5000)
+    assert capsys.readouterr().err == ""
+
+
+def test_executors_and_named_pools_are_exempt(capsys: pytest.CaptureFixture[str]) -> None:
+    with zhit.Pool("files:Files", pool="named", wait=60) as named, zhit.Executor(1) as executor:
+        executor.submit(len, "").result()
+        os.chdir("other")
+        named.call("take", "both.txt")
+        executor.submit(len, "both.txt").result()
+    assert "[directory-left]" not in capsys.readouterr().err
