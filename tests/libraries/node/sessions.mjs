@@ -7,7 +7,10 @@ import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
 
 const [address, other] = process.argv.slice(2);
 const misnamed = address.replace("localhost", "127.0.0.1");
-const files = { certificate: "own.pem", ca: "ca.pem" };
+// The test replaces these files. They are copies, because the listener drops its sessions when it reloads its own.
+const files = { certificate: "copy-of-own.pem", ca: "copy-of-ca.pem" };
+fs.copyFileSync("own.pem", files.certificate);
+fs.copyFileSync("ca.pem", files.ca);
 const wrongName = { code: "ERR_TLS_CERT_ALTNAME_INVALID" };
 let now = 0;
 performance.now = () => now;
@@ -37,15 +40,15 @@ await resumes(misnamed);
 delete process.env.NODE_TLS_REJECT_UNAUTHORIZED;
 await isRefusedTwice(wrongName, misnamed);
 
-for (const [option, error] of [
-  ["ca", { code: /SIGNATURE|CERT/ }],
-  ["certificate", Lost],
+for (const [option, foreign, error] of [
+  ["ca", `${other}/ca.pem`, { code: /SIGNATURE|CERT/ }],
+  ["certificate", `${other}/own.pem`, Lost],
 ]) {
   const path = files[option];
   assert.equal(await resumes(), true);
-  await isRefusedTwice(error, address, { ...files, [option]: `${other}/${path}` });
+  await isRefusedTwice(error, address, { ...files, [option]: foreign });
   const original = fs.readFileSync(path);
-  fs.copyFileSync(`${other}/${path}`, path);
+  fs.copyFileSync(foreign, path);
   await isRefusedTwice(error);
   fs.writeFileSync(path, original);
 }
