@@ -43,6 +43,8 @@ class Store(Shop):
 """
 
 ORDERS = """
+import os
+
 class Orders:
     outcomes = []
 
@@ -57,6 +59,9 @@ class Orders:
 
     def size(self, stream):
         return len(stream.read())
+
+    def crash(self):
+        os._exit(1)
 """
 
 # The requests of one page, and whether each reply has the key exit.
@@ -91,6 +96,15 @@ def store(site):
 def test_only_an_opened_hit_commits_and_the_others_cause_one_warning(site, orders):
     assert site.run(*fixtures.java("Rollbacks"), orders) == "[commit, rollback, rollback]\n"
     assert site.log("run").count("call hit.open()") == 1
+
+
+def test_a_retry_after_busy_sends_the_whole_upload(site, orders):
+    busy = site.listener("--pool", "none", "--wait", "50ms", address="busy.sock")
+    assert site.run(*fixtures.java("Retries"), orders, busy) == "done\n"
+
+
+def test_close_warns_once_of_a_rollback_unless_a_call_has_thrown_lost(site, orders):
+    assert site.run(*fixtures.java("Endings"), "class", orders) == "done\n"
 
 
 def test_a_reply_mentions_exit_only_if_the_request_asks_and_an_instance_remains(orders):

@@ -23,6 +23,11 @@ def test_records_arrays_and_batches_arrive_and_close_waits_for_destructors(site)
     site.run(*page("Native"), site.listener("--wait", "30s"))
 
 
+def test_close_warns_if_the_destructors_may_not_have_run(site):
+    site.worker("--slots", "2", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    assert site.run(*fixtures.java("Endings"), "native", site.listener("--wait", "30s")) == "done\n"
+
+
 def test_a_result_that_is_asked_for_as_floats_or_shorts_is_not_copied(site):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     site.run(*page("Vectors"), site.listener("--wait", "30s"))
