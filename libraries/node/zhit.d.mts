@@ -262,7 +262,9 @@ export class Instance {
      */
     signatures(): Promise<string[]>;
     /**
-     * Waits for the method `close` of the class, if it has one, and closes the Hit.
+     * Waits for the method `close` of the class, if it has one, and closes the Hit. If you have released a handle of a
+     * C server since the last call, it waits for the destructors. It warns once if they may not have run, or if `__exit__`
+     * gets an exception, unless a call has thrown `Lost` or `Busy`.
      *
      * @returns {Promise<void>}
      * @throws {Raised | Failed | Lost}

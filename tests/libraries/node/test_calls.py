@@ -8,6 +8,18 @@ from common import C_METHODS, class_worker
 
 pytestmark = pytest.mark.needs("node")
 
+ORDERS = """
+class Orders:
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *error):
+        pass
+
+    def size(self, stream):
+        return len(stream.read())
+"""
+
 
 def run(site, name):
     return site.run("node", Path(__file__).with_name(name), site.listener("--wait", "30s"))
@@ -28,6 +40,21 @@ def test_values_streams_and_errors_of_a_c_server_reach_node(site):
 def test_a_cpp_generator_is_read_in_batches(site):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     assert run(site, "batches.mjs") == "passed\n"
+
+
+def test_a_used_stream_or_generator_cannot_be_sent_again(site):
+    class_worker(site, "shop:Shop", "--pool", "shop")
+    busy = site.listener("--pool", "none", "--wait", "50ms", address="busy.sock")
+    assert site.run("node", Path(__file__).with_name("retries.mjs"), busy, site.listener("--pool", "shop", "--wait", "30s")) == "passed\n"
+
+
+@pytest.mark.needs("c++")
+def test_close_warns_once_if_the_work_was_not_kept(site):
+    site.write("orders.py", ORDERS)
+    class_worker(site, "orders:Orders", "--pool", "orders")
+    site.worker("--pool", "native", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("orders", "native")]
+    assert site.run("node", Path(__file__).with_name("endings.mjs"), *addresses) == "passed\n"
 
 
 @pytest.mark.needs("c++")
