@@ -18,6 +18,10 @@ def test_options_are_sanitized_and_only_one_process_uses_a_forked_hit(site):
     passes_with_mock(site, "php", Path(__file__).with_name("basics.php"))
 
 
+def test_busy_rewinds_only_plain_files_and_memory_streams(site):
+    assert site.run("php", Path(__file__).with_name("retries.php"), site.listener("--wait", "50ms")) == "done\n"
+
+
 @pytest.mark.needs("cc")
 def test_the_command_line_reports_each_outcome(site):
     command_reports_each_outcome(site, "php", CLIENT)
