@@ -8,6 +8,7 @@ import sys
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import zhit
@@ -112,6 +113,19 @@ def test_another_file_takes_effect_at_the_next_hit(address, files, other_site, t
     for _ in range(2):
         with pytest.raises(error, match=text):
             resumes(address, **files)
+
+
+def test_a_file_that_is_rewritten_within_one_tick_of_the_clock_takes_effect(address, files, other_site, monkeypatch):
+    """Before Linux 6.13, timestamps advance only every few milliseconds, and on some file systems only every second."""
+    own = Path(files["certificate"])
+    first, second = (path.read_bytes().ljust(4096, b"\n") for path in (own, other_site.folder / "own.pem"))
+    own.write_bytes(first)
+    stat, unchanged = os.stat, own.stat()
+    monkeypatch.setattr(os, "stat", lambda path, **options: unchanged if path == files["certificate"] else stat(path, **options))
+    assert two_hits(address, **files) == [False, True]
+    own.write_bytes(second)
+    with pytest.raises(zhit.Lost, match="certificate"):
+        resumes(address, **files)
 
 
 def test_a_change_to_the_default_cas_takes_effect_at_the_next_hit(address, files, other_site, monkeypatch):
