@@ -11,6 +11,7 @@ public T As<T>()
 }
 
 /// <summary>Compares an interface, its records and its handles with the server's signatures. Call it when your application starts.</summary>
+/// <remarks>Once it passes, calls to the same addresses and pool fail if a later release of the server has moved their parameters.</remarks>
 /// <typeparam name="T">The interface for <see cref="As{T}()"/>.</typeparam>
 /// <param name="cancellationToken">Ends the wait for the server.</param>
 /// <exception cref="Mismatch">They differ. The exception lists all differences.</exception>

@@ -10,6 +10,7 @@ internal sealed class Lease
     {
         Hit = hit;
         _number = number;
+        hit._released.OnLease();
     }
 
     public long NumberIn(Zhit hit)
@@ -40,10 +41,26 @@ internal sealed class Lease
 private sealed class Releases
 {
     private readonly List<long> _numbers = new List<long>();
+    private long _live; // The leases whose release the server has not answered yet.
+
+    public bool HasLiveObjects
+    {
+        get { return Interlocked.Read(ref _live) > 0; }
+    }
 
     public bool IsEmpty
     {
         get { return _numbers.Count == 0; }
+    }
+
+    public void OnLease()
+    {
+        Interlocked.Increment(ref _live);
+    }
+
+    public void OnAnswered(int releases)
+    {
+        Interlocked.Add(ref _live, -releases);
     }
 
     public void Add(long[] numbers)

@@ -1,6 +1,8 @@
 // Finds the differences between an interface and a server.
 private sealed class Comparison
 {
+    public readonly List<Binding> Bindings = new List<Binding>(); // The methods that it has compared.
+
     private readonly Catalog _catalog;
     private readonly List<string> _differences = new List<string>();
     private readonly HashSet<object> _seen = new HashSet<object>(); // Types may refer to themselves.
@@ -10,11 +12,16 @@ private sealed class Comparison
         _catalog = catalog;
     }
 
-    public static List<string> Run(Type type, Catalog catalog)
+    public List<string> Differences
+    {
+        get { return _differences.Distinct().ToList(); }
+    }
+
+    public static Comparison Run(Type type, Catalog catalog)
     {
         var comparison = new Comparison(catalog);
         comparison.CompareMethods(type, "");
-        return comparison._differences.Distinct().ToList();
+        return comparison;
     }
 
     private static IEnumerable<Operation> OperationsOf(Type type)
@@ -43,6 +50,7 @@ private sealed class Comparison
             else
             {
                 CompareParameters(operation, binding);
+                Bindings.Add(binding);
             }
 
             if (operation.Result != null && operation.Defect == null)

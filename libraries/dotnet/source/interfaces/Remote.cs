@@ -18,6 +18,12 @@ internal sealed class Remote
         get { return Handle == null ? "" : Handle.Name; }
     }
 
+    // Null for the server.
+    public Lease Lease
+    {
+        get { return Handle == null ? null : Handle.Lease; }
+    }
+
     public static bool IsInterface(Type type)
     {
         return type.IsInterface && RecordType.IsOfApplication(type);

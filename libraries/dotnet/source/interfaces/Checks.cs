@@ -1,0 +1,39 @@
+// What one method of an interface was bound to when it passed Check, by addresses and pool. Its calls carry the parameter names from that time, so
+// that a later release of the server can refuse them if the parameters have moved. The cached signatures cannot serve here: an error drops them,
+// and the next ones would describe the new order. Nothing is ever evicted, because the interface would silently become unchecked.
+private sealed class Checks
+{
+    private readonly object _lock = new object();
+    private volatile Dictionary<string, Binding> _passed; // Replaced as a whole, so that calls need no lock. Null until the first check.
+
+    // Takes one binding for each class with this method. A later check follows renames, but does not excuse a move, which it misses if the
+    // interface has names of its own.
+    public void OnPassed(Zhit hit, List<Binding> bindings)
+    {
+        lock (_lock)
+        {
+            var passed = _passed == null ? new Dictionary<string, Binding>() : new Dictionary<string, Binding>(_passed);
+            Binding earlier;
+            if (!passed.TryGetValue(hit.PoolKey(), out earlier) || !bindings.Exists(now => now.HasMovedSince(For(earlier, now.Owner))))
+            {
+                passed[hit.PoolKey()] = bindings[0];
+                _passed = passed;
+            }
+        }
+    }
+
+    // Returns null unless the method has passed a check with this Hit's pool.
+    public IEnumerable<string> NamesFor(Zhit hit, string owner, object[] arguments)
+    {
+        var passed = _passed;
+        Binding binding;
+        return passed != null && passed.TryGetValue(hit.PoolKey(), out binding) ? For(binding, owner).NamesFor(arguments) : null;
+    }
+
+    // A handle may be of a derived class, or even of one that the server did not have yet.
+    private static Binding For(Binding passed, string owner)
+    {
+        var binding = owner == passed.Owner ? passed : passed.Catalog.Bind(passed.Operation, owner);
+        return binding.Signature == null ? passed : binding;
+    }
+}

@@ -1,0 +1,110 @@
+"""In .NET, a retry, a close or a release of the server never changes data silently. Safeguards.cs contains the scenarios."""
+
+import fixtures
+import pytest
+from common import class_worker
+
+pytestmark = pytest.mark.needs("dotnet")
+
+# With an argument, this is the next release: it inserts, renames and swaps parameters.
+NATIVE = """
+#include "zhit.hpp"
+
+enum class Colour { red = 1, blue = 7 };
+struct Doc {};
+
+int main(int count, char **) {
+    const bool is_next = count > 1;
+    const auto join = [](int a, int b, int c) { return std::to_string(a) + " " + std::to_string(b) + " " + std::to_string(c); };
+    zhit::server server;
+    server.enumeration<Colour>("Colour").value("red", Colour::red).value("blue", Colour::blue);
+    server.type<Doc>("Doc").method(is_next ? "crop(height, width)" : "crop(width, height)", [](Doc &, int a, int b) { return a - b; });
+    server.function("load()", [] { return std::make_unique<Doc>(); });
+    server.function(is_next ? "render(page, rotate = 0, dpi = 72)" : "render(page, dpi = 72, spare = 0)", join);
+    server.function(is_next ? "scale(page, resolution, spare = 0)" : "scale(page, dpi, spare = 0)", join);
+    server.function("note(text)", [notes = std::make_shared<std::string>()](std::string text) { return *notes += text; });
+    server.function("mix(list, array, colours)", [join](std::vector<double> list, std::vector<int> array, std::vector<Colour> colours) {
+        return join(static_cast<int>(list.at(0)), array.at(0), static_cast<int>(colours.at(0)));
+    });
+    server.function("crash()", [] { abort(); });
+    return server.serve();
+}
+"""
+
+CLASSES = """
+import hashlib
+
+class Doc:
+    def crop(self, width, height): return width - height
+
+class First:
+    handles = (Doc,)
+    def __enter__(self): return self
+    def __exit__(self, *_): pass
+    def load(self): return Doc()
+    def render(self, page, dpi=72, spare=0): return f"{page} {dpi} {spare}"
+    def scale(self, page, dpi, spare=0): return f"{page} {dpi} {spare}"
+    def digest(self, data): return hashlib.sha256(data.read()).hexdigest().upper()
+    def receipt(self): yield b"more than one byte"
+
+class NextDoc:
+    def crop(self, height, width): return height - width
+
+NextDoc.__name__ = "Doc"
+
+class Next(First):
+    handles = (NextDoc,)
+    def load(self): return NextDoc()
+    def render(self, page, rotate=0, dpi=72): return f"{page} {rotate} {dpi}"
+    def scale(self, page, resolution, spare=0): return f"{page} {resolution} {spare}"
+"""
+
+
+def serve(site, language, release="first", slots="1"):
+    """Returns the address of a new pool."""
+    if language == "python":
+        site.write("classes.py", CLASSES)
+        class_worker(site, f"classes:{release.title()}", "--pool", release, "--slots", slots)
+    else:
+        program = [fixtures.c(NATIVE, name="safeguards.cpp"), *([release] if release == "next" else [])]
+        site.worker("--pool", release, "--slots", slots, "--server", "--", *program)
+    return site.listener("--pool", release, "--wait", "30s", address=f"{release}.sock")
+
+
+def run(site, *words):
+    return site.run(*fixtures.dotnet("Safeguards"), *words).splitlines()
+
+
+def test_a_retry_after_busy_sends_the_whole_upload(site):
+    busy = site.listener("--pool", "none", "--wait", "100ms", address="busy.sock")
+    assert run(site, "retry", serve(site, "python"), busy) == [
+        *(f"{kind}: whole" for kind in ["file", "memory", "subclass", "gzip"] * 2),
+        "the subclass was read 0 times",
+        "raw: at 3",
+    ]
+
+
+def test_close_throws_if_an_error_of_the_caller_prevented_the_commit(site):
+    assert run(site, "commit", serve(site, "python")) == ["Close: Lost", "Dispose: returned", "Close after Lost: returned"]
+
+
+@pytest.mark.needs("c++")
+def test_close_throws_if_a_crash_took_objects_that_were_still_alive(site):
+    assert run(site, "destroy", serve(site, "c++", slots="4")) == ["alive: Lost", "released: returned", "told: returned"]
+
+
+@pytest.mark.needs("c++")
+def test_the_first_interface_calls_keep_their_order_and_arguments(site):
+    assert run(site, "order", serve(site, "c++")) == ["5 6 7", "abc", "2"]
+
+
+@pytest.mark.parametrize("language", ["python", pytest.param("c++", marks=pytest.mark.needs("c++"))])
+def test_a_checked_interface_fails_once_its_parameters_have_moved(site, language):
+    lines = run(site, "release", serve(site, language), serve(site, language, "next"))
+    moved = "its parameter {} has moved from position {} to {}; update the caller's interface"
+    assert lines[0] == "1 300 0"
+    assert [line.partition("its ")[1] + line.partition("its ")[2] for line in lines[1:5]] == [
+        *[moved.format("dpi", 2, 3)] * 3,
+        moved.format("width", 1, 2),
+    ]
+    assert lines[5:] == ["omitted: 1 0 72", "renamed: 1 300 0", "unchecked: 1 300 72", "unchecked: 1 300 72", "1 warning"]
