@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Runs what was written for earlier releases with this checkout's libraries: their examples, the scripts of their manuals, and their tests
-of Python, C++, .NET and Java. It needs the history of git, root, and the programs that .ci/install installs."""
+"""Runs what was written for earlier releases with this checkout's libraries: the examples and manuals of every release, and the previous
+release's tests of Python, C++, .NET and Java. It needs the history of git, root, and the programs that .ci/install installs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent / "support/python"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
+# The previous release comes first.
 RELEASES = {
+    "0.16.0": "8c933098",
     "0.15.0": "eb2af701",
     "0.14.0": "fd691bf0",
     "0.13.0": "04009ba6",
@@ -37,13 +39,13 @@ RELEASES = {
     "0.4.0": "f3f2e052",
     "0.3.0": "94a00897",
 }
+PREVIOUS = next(iter(RELEASES))
 # Up to 0.10.0, tests/system was called tests/surroundings.
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md", "tests/system/recipes.md")
-# Up to 0.14.0, these were scripts in tests/libraries. The first three run the examples.
-SCRIPTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
-# The pytest files in tests/. Those of Python exist since 0.6.0, and the others replace the scripts after 0.14.0.
-PYTEST_FILES = (
-    "examples/test_*.py",
+# The files in tests/ that run a release's examples. Up to 0.14.0, they were scripts in tests/libraries.
+EXAMPLES = ("examples/test_*.py", "libraries/example/*.py", "libraries/old*/*.py", "libraries/c/tcl.py")
+# These files in tests/ run only for the previous release. Older ones mostly repeat them, and test private names that have since changed.
+TESTS = (
     "libraries/c/test_bindings.py",
     "libraries/dotnet/test_calls.py",
     "libraries/dotnet/test_native.py",
@@ -56,20 +58,8 @@ NO_CASES = 5  # pytest's exit code if these modes are all that a file has.
 CASE_SECONDS = 600
 
 EXCLUDED = {
-    "0.9.0/python/cycles": "it tests that servers freeze their heap, which leaked memory; today's test compares them with 0.8.0",
-    "0.[34].0/python/values": "it tests the private modules values, messages and session",
     "0.4.0/example/values": "it tests the private module messages",
-    "0.4.0/python/frames": "it tests the private parser of frames",
-    "0.4.0/python/life": "it tests the private module life",
 }
-
-COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
-RAISES_WITH_NOTE = 'sizes.call(Sizes.measure, b"a much longer upload")'
-RAISES_WITHOUT_NOTE = f"try: {RAISES_WITH_NOTE}\n... except Exception as error: del error.__notes__; raise"
-
-
-def lacks_arguments(*names: str) -> tuple[str, str, str]:
-    return '{"self", "target"}', str({"self", "target", *names}), "it lists all arguments of Pool"
 
 
 def lacks_warnings(*names: str) -> tuple[str, str, str]:
@@ -78,54 +68,7 @@ def lacks_warnings(*names: str) -> tuple[str, str, str]:
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
-    ("0.14.0/python/api", "*zhit._LATER}", '*zhit._LATER} - {"ProcessPoolExecutor"}', "it lists all names, and `import *` omits a new one"),
-    ("0.?.0/python/warnings", *lacks_warnings("copied-struct", "fork-ignored")),
-    ("0.1[0-4].0/python/warnings", *lacks_warnings("copied-struct", "fork-ignored")),
-    ("0.15.0/python/warnings", *lacks_warnings("fork-ignored")),
-    ("0.15.0/python/failed_copies", 'sandbox=True)")[2], [True])', 'sandbox=True)")[2], [])', "the note would expose a script's secrets"),
-    ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
-    (
-        "0.8.0/python/manual",
-        '"\\n".join(examples)',
-        f'"\\n".join(examples).replace({RAISES_WITH_NOTE!r}, {RAISES_WITHOUT_NOTE!r})',
-        "the doctest of Debian's Python 3.11.2 mistakes an exception's note for its message",
-    ),
-    ("0.7.0/python/arguments", *lacks_arguments("preload", "min_processes", "shrink_after", "max_waiting", "output_in_errors")),
-    ("0.[89].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
-    ("0.1[0-3].0/python/arguments", *lacks_arguments("max_waiting", "output_in_errors")),
-    ("0.1[45].0/python/arguments", *lacks_arguments("output_in_errors")),
-    (
-        "0.7.0/python/sandbox_lies",
-        '(guards, "DECODE_SECONDS", -1)\n    with raises(ValueError, "DECODE_SECONDS")',
-        '(guards, "LEAST_SECONDS", -100)\n    with raises(ValueError, "CPU time")',
-        "a private limit has another name",
-    ),
-    (
-        "0.7.0/python/sandbox_lies",
-        "(*answers.results, *answers.failed)], list(pids))",
-        "(*answers.failed, *answers.results)], list(pids))",
-        "a forged answer now fails the liar, and not the server that it names",
-    ),
-    ("0.[67].0/python/executor_scripts", "service._REWORDED", "()", "it tests a private list, and the keeper no longer rewords texts"),
-    ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
-    (
-        "0.5.0/python/operations",
-        "        elif other is None and source.endswith(",
-        (
-            '        elif got != expected and source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":\n'
-            '            assert other is None or "compare identities" in printed.getvalue(), where\n'
-            '            equal(got, state("!=" in source))\n'
-            "        elif other is None and source.endswith("
-        ),
-        COMPARES_IDENTITIES,
-    ),
-    ("0.5.0/python/attributes", 'with raises(zhit.Lost, "the Hit has ended"):\n    assert full !=', "assert full !=", COMPARES_IDENTITIES),
-    ("0.[345].0/python/hints", '(LIBRARIES / "python/check").read_text()', '"mypy==2.5.0"', "the pin of mypy has moved"),
-    ("0.[34].0/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
-    ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
-    ("0.[34].0/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
-    ("0.3.0/python/package", '"--no-index",', '"--no-index", "--no-deps",', "the wheel depends on cloudpickle since 0.4.0"),
-    ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),
+    ("0.16.0/python/warnings", *lacks_warnings("destructor-failed", "directory-left", "rolled-back", "upload-resent")),
 ]
 
 # Messages that earlier tests expect word for word, and their wording today.
@@ -242,13 +185,12 @@ def scripts(tree: Path) -> Iterator[Case]:
 
 
 def tests(tree: Path) -> Iterator[Case]:
-    found = [path for pattern in SCRIPTS for path in sorted((tree / "tests/libraries").glob(pattern))]
-    found += [path for pattern in PYTEST_FILES for path in sorted((tree / "tests").glob(pattern))]
-    for test in found:
+    patterns = (*EXAMPLES, *TESTS) if tree.name == PREVIOUS else EXAMPLES
+    for test in (path for pattern in patterns for path in sorted((tree / "tests").glob(pattern))):
         yield Case(f"{tree.name}/{test.parent.name}/{test.stem.removeprefix('test_')}", tree, test.read_text(encoding="utf-8"), test)
 
 
-def select(folder: Path, names: list[str]) -> list[Case]:
+def select(folder: Path, releases: str, names: list[str]) -> list[Case]:
     selected: dict[object, Case] = {}
     for release, commit in RELEASES.items():
         tree = folder / release
@@ -260,7 +202,8 @@ def select(folder: Path, names: list[str]) -> list[Case]:
             case.apply_changes()
             if not names or any(name in case.name for name in names):
                 selected.setdefault(case.content(), case)
-    return list(selected.values())
+    # Filter last, so that `older` omits the cases that `previous` has unchanged.
+    return [case for case in selected.values() if releases in ("all", "previous" if case.tree.name == PREVIOUS else "older")]
 
 
 def judge(case: Case, only_lists: bool) -> tuple[str, str]:
@@ -294,6 +237,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="the path of this checkout's zhit")
     parser.add_argument("names", nargs="*", default=[], help="run only cases whose name contains one of these, such as 0.6.0/manual")
+    parser.add_argument("--releases", choices=("all", "previous", "older"), default="all", help="whose cases to run (default: all)")
     parser.add_argument("--list", action="store_true", help="print the cases, and run none")
     arguments = parser.parse_args()
     if not (program := shutil.which(arguments.program)):
@@ -307,7 +251,7 @@ def main() -> None:
     results = []
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o755)  # A test runs as other users.
-        for case in select(Path(folder), arguments.names):
+        for case in select(Path(folder), arguments.releases, arguments.names):
             result, remark = judge(case, arguments.list)
             print(f"{result:8} {case.name}  {remark}".rstrip(), flush=True)
             results.append(result)
