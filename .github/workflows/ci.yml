@@ -40,6 +40,9 @@ jobs:
           persist-credentials: false
       - name: Let root use the runner's checkout
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Let the kernel write core files, which the release tier requires
+        if: matrix.stage == 'release-tests'
+        run: echo core >/proc/sys/kernel/core_pattern
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

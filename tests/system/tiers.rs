@@ -15,7 +15,7 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&[], a_missing_tool_is_only_reported_outside_ci),
         test(&[], a_missing_tool_fails_ci_unless_it_is_excused),
-        test(&[], a_release_check_refuses_a_machine_without_landlock_or_containers),
+        test(&[], a_release_check_refuses_a_machine_that_would_skip_tests),
         test(&[], the_tiers_divide_all_tests_between_them),
     ]
 }
@@ -54,7 +54,7 @@ fn a_missing_tool_fails_ci_unless_it_is_excused() {
 }
 
 /// Runs a copy of the script, with stand-ins for the probe and for the installation, which is its next step.
-fn a_release_check_refuses_a_machine_without_landlock_or_containers() {
+fn a_release_check_refuses_a_machine_that_would_skip_tests() {
     let host = Host::new();
     let script = r#"cd "$ROOM" && mkdir -p .ci tests/support && cp "$0/.ci/run" "$0/.ci/steps" .ci &&
         printf '#!/bin/sh\necho "needs $1"; [ $1 != $LACKS ]\n' >tests/support/has &&
@@ -64,7 +64,7 @@ fn a_release_check_refuses_a_machine_without_landlock_or_containers() {
         let start = host.run_program("sh", &["-c", script, env!("CARGO_MANIFEST_DIR"), stage]);
         start.env("LACKS", lacks).run()
     };
-    for need in ["landlock", "containers"] {
+    for need in ["landlock", "containers", "core-files"] {
         let error = format!("cannot check a release here: it needs {need}");
         run(need, "release").code(1).says(&error);
         run(need, "wide").code(77);
