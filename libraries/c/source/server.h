@@ -2,6 +2,7 @@
 
 /** Sends a frame with the collected bytes, and with `length` further ones. */
 static inline void zhit_send_with_(zhit_hit *hit, char type, const char *more, size_t length) {
+    zhit_halt_if_crashed_(hit);
     zhit_put_head_(hit->out, type, hit->out_length + length);
     if (!zhit_send_lent_(hit, more, length) && !hit->is_output_closed) {
         hit->is_output_closed =

@@ -7,7 +7,6 @@
 
 /* With -std=c99 or -std=c11, the C library hides these declarations. */
 extern int zhit_setenv_(const char *, const char *, int) __asm__("setenv");
-extern long zhit_syscall_(long, ...) __asm__("syscall");
 #ifdef __GLIBC__
 extern int zhit_on_exit_(void (*)(int, void *), void *) __asm__("on_exit");
 #endif

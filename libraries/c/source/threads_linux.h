@@ -87,6 +87,9 @@ typedef void (*zhit_signal_handler_)(int);
 /* With -std=c99 or -std=c11, the name `signal` means a variant whose handlers interrupt `read` and `write`. */
 extern zhit_signal_handler_ zhit_signal_(int, zhit_signal_handler_) __asm__("signal");
 
+/* Those modes also hide this declaration. */
+extern long zhit_syscall_(long, ...) __asm__("syscall");
+
 static inline void zhit_on_sigterm_(int number) {
     zhit_stoppable_ *stoppable = zhit_own_stoppable_();
     int error = errno;

@@ -36,6 +36,8 @@ pub struct ServerSettings {
     pub has_plain_output: bool,
     /// Whether the error of a lost Hit quotes what its process has printed.
     pub has_output_in_errors: bool,
+    /// Whether stacks are read from a dying process if it will leave no usable core file.
+    pub has_live_stacks: bool,
     /// A template loads the code once, and each process is a copy of it.
     pub preloads: bool,
 }
@@ -137,6 +139,14 @@ pub(super) fn declarations() -> Vec<Setting> {
                 "The error quotes the last 2.5 KB that the process printed since the Hit began, provided that it served nothing else \
                  meanwhile, as with --processes. Every caller sees this text, even a guest, and exit() can flush text that an earlier Hit \
                  left in a buffer.",
+            ),
+        GROUP
+            .setting("live_stacks", Change::Reload, switch(|all| &mut all.server.has_live_stacks))
+            .help("Get the stacks of a crashed or hung server even without a usable core file")
+            .details(
+                "gdb or eu-stack reads the dying process, which delays a crash's error and restart by about a second. For crashes, the \
+                 server must use zhit.h or zhit.hpp, which then installs signal handlers that can disturb some libraries. See the notes \
+                 in zhit-worker(1).",
             ),
     ]
 }

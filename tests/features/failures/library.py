@@ -17,6 +17,20 @@ static void never_returns(void) { for (;;) pause(); }
 static void cannot_save(int signal) { _exit(3); }
 static void merely_waits(zhit_hit *hit) { while (!zhit_cancelled(hit)) poll(0, 0, 10); }
 
+static void dereferences_null(void) { *(volatile int *)0 = 1; }
+static int recurses(volatile char *above) { volatile char frame[256] = {*above}; return recurses(frame) + frame[1]; }
+static void overruns_buffer(void) { char buffer[8]; for (volatile char *at = buffer;; at++) *at; }
+static void keeps_secret(int pin) { abort(); }
+
+/* Tries to reply as soon as another thread announces its crash (zhit_crash_.number), and blocks the signal. */
+static void outlives_crash(zhit_hit *hit) {
+    sigset_t all;
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, NULL);
+    fputs("awaiting the crash\n", stderr);
+    while (!ZHIT_LOAD_(&hit->slots->done)) {}
+}
+
 static void call(void *state, zhit_hit *hit) {
     const char *request = zhit_read_all(hit, NULL), *text = strchr(request, ' ');
     if (text) fprintf(stderr, "%s\n", text + 1);
@@ -25,6 +39,13 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "hang")) never_returns();
     if (!strcmp(request, "wait")) merely_waits(hit);
     if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
+    if (!strcmp(request, "huge")) memset(malloc(520 << 20), 1, 520 << 20);
+    if (!strcmp(request, "null")) dereferences_null();
+    if (!strcmp(request, "recurse")) recurses("");
+    if (!strcmp(request, "overrun")) overruns_buffer();
+    if (!strcmp(request, "secret")) keeps_secret(47114711);
+    if (!strcmp(request, "outlive")) outlives_crash(hit);
+    if (!strcmp(request, "handler") && signal(SIGSEGV, SIG_DFL) != SIG_DFL) zhit_write(hit, "handled by ", 11);
     char pid[16];
     zhit_write(hit, pid, (size_t)snprintf(pid, sizeof pid, "%d", getpid()));
 }

@@ -4,6 +4,9 @@ use tempfile::TempDir;
 
 use super::*;
 
+/// What every server's pid is in its own PID namespace.
+const INNER_PID: u32 = 99;
+
 /// A worker on a system with the given `core_pattern`, `core_uses_pid` and soft limit.
 struct Bench {
     system: System,
@@ -34,13 +37,46 @@ impl Bench {
 
     /// Writes a core file that ends with its own name.
     fn dump(&self, name: &str) {
-        let head = [&b"\x7fELF"[..], &[0; 12], &4_u16.to_ne_bytes()].concat();
-        fs::write(self.dir.path().join(name), [&head, name.as_bytes()].concat()).unwrap();
+        self.dump_of(0, name);
+    }
+
+    /// Like `dump`, with the two notes that show a process's pid.
+    fn dump_of(&self, pid: u32, name: &str) {
+        let mut file = [&b"\x7fELF\x02"[..], &[0; 11], &4_u16.to_ne_bytes(), &[0; 14]].concat();
+        file.extend([40_u64, 0, 56].map(u64::to_ne_bytes).concat());
+        let status = [5, 8, 1, 0, 0, 0, 0];
+        let process = [5, 28, 3, 0, 0, 0, 0, 0, 0, 0, 0, pid];
+        file.extend(status.into_iter().chain(process).flat_map(u32::to_ne_bytes));
+        fs::write(self.dir.path().join(name), [&file, name.as_bytes()].concat()).unwrap();
+    }
+
+    /// A server with this much memory, and the limit with which it started.
+    fn dying<'a>(&'a self, pid: u32, allowance: &'a Allowance, bytes: u64) -> Dying<'a> {
+        let limit = allowance.limit.current.unwrap_or(u64::MAX);
+        let dump = Some(Dump {
+            bytes,
+            limit,
+            is_forbidden: false,
+        });
+        Dying {
+            pid,
+            dir: self.dir.path(),
+            allowance,
+            dump,
+            is_forbidden: false,
+        }
+    }
+
+    fn expects(&self, pid: u32, bytes: u64) -> bool {
+        self.files
+            .expect_on(&self.system, &self.dying(pid, &self.start(), bytes))
     }
 
     fn collect(&self, pid: u32, allowance: &Allowance, has_core_file: bool) -> Result<CoreFile, String> {
         let crashed = Crashed {
             pid,
+            inner_pid: INNER_PID,
+            was_allowed: true,
             dir: self.dir.path(),
             allowance,
             has_core_file,
@@ -50,7 +86,7 @@ impl Bench {
 
     fn crash(&self, pid: u32, name: &str) -> Result<CoreFile, String> {
         let allowance = self.start();
-        self.dump(name);
+        self.dump_of(pid, name);
         self.collect(pid, &allowance, true)
     }
 
@@ -193,6 +229,80 @@ fn a_program_that_keeps_core_files_is_named() {
     let why = |pattern| Bench::new(pattern, true, Some(0)).crash(12, "unused").unwrap_err();
     let systemd = why("|/usr/lib/systemd/systemd-coredump %P %u");
     assert!(systemd.ends_with("run: coredumpctl debug 12"), "{systemd}");
-    let other = why("|/usr/share/apport/apport -p%p");
-    assert!(other.starts_with("/usr/share/apport/apport received"), "{other}");
+    for socket in ["@/run/systemd/coredump", "@@/run/systemd/coredump.socket"] {
+        assert_eq!(why(socket), systemd);
+    }
+    let apport = why("|/usr/share/apport/apport -p%p");
+    assert!(apport.ends_with("/var/lib/apport/coredump"), "{apport}");
+    let other = why("@/run/other.socket");
+    assert!(other.starts_with("/run/other.socket received"), "{other}");
+}
+
+#[test]
+fn a_file_with_a_shared_name_counts_only_if_it_holds_the_pid() {
+    for (pattern, name, limit) in [("core", "core", Some(0)), ("core.%e", "core.shop", None)] {
+        let bench = Bench::new(pattern, false, limit);
+        let allowance = bench.start();
+        bench.dump_of(8, name);
+        assert_eq!(bench.collect(7, &allowance, true).unwrap_err(), REPLACED);
+        assert_eq!(bench.names(), [name], "left for its owner");
+        bench.collect(8, &allowance, true).unwrap();
+        for has_core_file in [true, false] {
+            assert_eq!(bench.collect(7, &allowance, has_core_file).unwrap_err(), REPLACED);
+        }
+        fs::write(bench.dir.path().join(name), "").unwrap();
+        assert_eq!(bench.collect(7, &allowance, true).unwrap_err(), UNFINISHED);
+        bench.dump_of(INNER_PID, name);
+        bench.collect(7, &allowance, true).unwrap();
+    }
+}
+
+#[test]
+fn a_file_may_be_replaced_before_the_debugger_opens_it() {
+    let bench = Bench::new("core", false, None);
+    let core = bench.crash(7, "core").unwrap();
+    assert!(core.is_source_of(""));
+    bench.dump_of(8, "core");
+    assert!(core.is_source_of("[New LWP 7]\n") && !core.is_source_of("[New LWP 8]\n"));
+}
+
+#[test]
+fn a_core_file_is_expected_only_if_zhit_can_read_all_of_it_at_once() {
+    let own = std::process::id();
+    assert!(!Bench::new("|/usr/share/apport/apport", false, Some(0)).expects(own, 0));
+    assert!(!Bench::new("missing/core", false, Some(0)).expects(own, 0));
+    let bench = Bench::debian_13();
+    assert!(!bench.expects(own, CORE_BYTES_MAX));
+    assert!(bench.expects(own, 0));
+    assert!(!bench.expects(7, 0), "another file is being written");
+    let reading = bench.crash(own, &format!("core.{own}")).unwrap();
+    assert!(!bench.expects(7, 0), "another file is being read");
+    drop(reading);
+    assert!(bench.expects(7, 0));
+}
+
+#[test]
+fn after_a_failed_core_file_the_next_good_one_restores_trust() {
+    let bench = Bench::debian_13();
+    assert!(bench.expects(7, 0));
+    bench.collect(7, &bench.start(), false).unwrap_err();
+    assert!(!bench.expects(8, 0));
+    bench.crash(8, "core.8").unwrap();
+    assert!(bench.expects(9, 0));
+}
+
+#[test]
+fn only_the_limit_that_zhit_has_set_counts_as_its_own() {
+    let exceeds = |limit, bytes, is_forbidden| {
+        let bench = Bench::new("core", false, limit);
+        Dying {
+            is_forbidden,
+            ..bench.dying(7, &bench.start(), bytes)
+        }
+        .exceeds_limit_of_zhit()
+    };
+    assert!(exceeds(Some(0), CORE_BYTES_MAX, false));
+    assert!(!exceeds(Some(0), CORE_BYTES_MAX - 1, false));
+    assert!(!exceeds(Some(0), CORE_BYTES_MAX, true));
+    assert!(!exceeds(Some(CORE_BYTES_MAX), CORE_BYTES_MAX, false));
 }

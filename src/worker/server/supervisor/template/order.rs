@@ -45,6 +45,7 @@ pub(in crate::worker::server::supervisor) struct ForkRequest {
     program: Program,
     memory: Option<LoanMemory>,
     kill_memory: Option<u64>,
+    has_live_stacks: bool,
 }
 
 impl ForkRequest {
@@ -131,6 +132,7 @@ impl ForkRequest {
             program: Program::of(&command, &resources.core_files),
             memory,
             kill_memory: resources.kill_memory,
+            has_live_stacks: resources.has_live_stacks,
         })
     }
 
@@ -159,7 +161,15 @@ impl ForkRequest {
             let leader = GroupLeader::adopt(copy, self.family, group_record, self.home)?;
             self.program.protect_from_core_file(copy);
             let (output, memory) = (self.output, self.memory);
-            let mut process = SupervisedProcess::of(context, leader, output, self.program, memory, self.kill_memory)?;
+            let mut process = SupervisedProcess::of(
+                context,
+                leader,
+                output,
+                self.program,
+                memory,
+                self.kill_memory,
+                self.has_live_stacks,
+            )?;
             process.template_home = template.process.leader.home().cloned();
             // If the copy has ended, the next turn reports that.
             let _ = self.link.send(GO, &[]);

@@ -1,0 +1,122 @@
+"""With --live-stacks, a report has its stacks even if the server leaves no usable core file."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import Site, eventually
+
+from .library import ask, loss, report, server, with_default_core_limit, without_core_files
+
+pytestmark = pytest.mark.needs("cc", "gdb")
+
+CRASHED = "The thread that crashed:\n"
+HUNG = "The hung thread of slot w1/1:\n"
+ADVICE = "use --live-stacks"
+
+
+def serve(site: Site, *flags: str, limit: Callable[[], None] = without_core_files, path: str = "") -> str:
+    site.worker(*flags, "--server", "--", server(), preexec_fn=limit, env={"PATH": path} if path else {})
+    return site.listener("--wait", "60s")
+
+
+def with_gdb(site: Site, script: str) -> str:
+    """Returns a PATH in which this shell script stands in for gdb."""
+    file = site.folder / "bin" / "gdb"
+    file.write_text(f"#!/bin/sh\nPATH=/usr/bin:/bin\n{script}\n")
+    file.chmod(0o755)
+    return str(file.parent)
+
+
+def first_stack(text: str, label: str) -> str:
+    return text.partition(label)[2].split("\n\n")[0]
+
+
+def hang(site: Site, awaited: str) -> str:
+    site.run("zhit", "client", "--timeout", "1s", "hang", code=124)
+    eventually("the log names a report", lambda: "see the report" in site.log("worker"))
+    return report(site, site.log("worker"), awaited)
+
+
+@pytest.mark.parametrize(
+    ("debugger", "flags"),
+    [("gdb", ()), pytest.param("eu-stack", ("--preload",), marks=pytest.mark.needs("eu-stack"))],
+    ids=["gdb", "eu-stack-copy"],
+)
+def test_a_crash_report_begins_with_the_culprit(site: Site, debugger: str, flags: tuple[str, ...]) -> None:
+    (site.folder / "bin" / debugger).symlink_to(str(shutil.which(debugger)))
+    address = serve(site, "--live-stacks", *flags, path=str(site.folder / "bin"))
+    error = loss(address, "null")
+    assert "has ended (signal 11): SIGSEGV; see the report" in error
+    text = report(site, error, CRASHED)
+    assert re.match(r"#0 .*dereferences_null", first_stack(text, CRASHED).splitlines()[1]), text
+    assert "^ crashed here" in text and "overflow" not in text, text
+    assert ask(address, "handler").startswith(b"handled by")
+
+
+def test_without_the_option_no_handler_is_installed_and_the_report_names_it(site: Site) -> None:
+    address = serve(site)
+    assert ask(address, "handler").isdigit()
+    assert ADVICE in report(site, loss(address, "null"), "Stacks are missing: core files are forbidden")
+
+
+def test_only_a_stack_overflow_is_called_one(site: Site) -> None:
+    address = serve(site, "--live-stacks", path=with_gdb(site, "echo '#0 frame'"))
+    error = loss(address, "recurse")
+    assert "its stack has overflowed" in error
+    report(site, error, "raise the limit: ulimit -s")
+    assert "overflow" not in loss(address, "overrun")
+
+
+def test_arguments_are_omitted_if_core_files_are_forbidden(site: Site) -> None:
+    text = report(site, loss(serve(site, "--live-stacks"), "secret"), CRASHED)
+    assert "keeps_secret (pin=...)" in text and "47114711" not in text, text
+
+
+@pytest.mark.needs("core files")
+def test_a_usable_core_file_is_preferred(site: Site) -> None:
+    text = report(site, loss(serve(site, "--live-stacks", limit=with_default_core_limit), "null"), "^ crashed here")
+    assert "Core file (kept" in text and CRASHED not in text and "zhit_on_crash_" not in text, text
+
+
+def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
+    address = serve(site, "--live-stacks", "--slots", "2", path=with_gdb(site, "echo '#0 frame'"))
+    with ThreadPoolExecutor() as threads:
+        other = threads.submit(loss, address, "outlive")
+        eventually("the other request runs", lambda: "awaiting the crash" in site.log("worker"))
+        assert "SIGSEGV" in loss(address, "null") and "SIGSEGV" in other.result()
+
+
+def test_a_deadline_that_passes_during_the_hold_does_not_hide_the_crash(site: Site) -> None:
+    # The debugger starts after the request, so it outlasts the deadline.
+    serve(site, "--live-stacks", "--processes", "1", path=with_gdb(site, "sleep 3; echo '#0 frame'"))
+    client = site.start("zhit", "client", "--timeout", "2s", "null", stderr=subprocess.PIPE)
+    error = client.communicate()[1]
+    assert client.returncode == 6 and "SIGSEGV" in str(error), error
+
+
+def test_a_debugger_that_prints_no_frame_has_failed(site: Site) -> None:
+    address = serve(site, "--live-stacks", path=with_gdb(site, "echo 'ptrace: Operation not permitted.'"))
+    report(site, loss(address, "null"), 'Stacks are missing: gdb printed no frame ("ptrace: Operation not permitted.")')
+
+
+def test_a_hung_server_is_read_before_it_is_aborted(site: Site) -> None:
+    serve(site, "--live-stacks", "--processes", "1")
+    assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
+
+
+def test_without_the_option_a_hung_server_is_not_read_if_core_files_are_forbidden(site: Site) -> None:
+    serve(site, "--processes", "1")
+    assert ADVICE in hang(site, "Stacks are missing: core files are forbidden")
+
+
+@pytest.mark.needs("core files")
+def test_without_the_option_a_hung_server_is_read_if_it_exceeds_the_limit_of_zhit(site: Site) -> None:
+    ask(serve(site, "--processes", "1", limit=with_default_core_limit), "huge")
+    assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
+    assert not list(site.folder.glob("core*"))
