@@ -1,6 +1,7 @@
 """Servers don't follow `os.chdir`, so a pool warns when an argument names a file that they would miss."""
 
 import asyncio
+import operator
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -71,6 +72,20 @@ def test_other_arguments_do_not_warn(pool: Any, capsys: pytest.CaptureFixture[st
     os.chdir("other")
     pool.call("take", "missing.txt", "files.py", os.path.abspath("new.txt"), ".", "", "a\0b", "\ud800", "x" * 300, "x" * 5000)
     assert capsys.readouterr().err == ""
+
+
+class Lazy:
+    """Like Django's `SimpleLazyObject`, it claims the class of its value, and is pickled as that value."""
+
+    __class__ = str  # type: ignore[assignment]
+
+    def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
+        return operator.add, ("lazy", " text")
+
+
+def test_an_object_that_poses_as_text_is_still_sent(pool: Any) -> None:
+    os.chdir("other")
+    pool.call("take", Lazy())
 
 
 def test_executors_and_named_pools_are_exempt(capsys: pytest.CaptureFixture[str]) -> None:
