@@ -40,6 +40,7 @@ final class Retries {
         assert requests(new ByteArrayInputStream(new byte[1]), null).equals(List.of("call"));
         assert requests(wrapped(new byte[1]), null).equals(List.of("list", "call"));
         thrown(Zhit.Lost.class, () -> requests(wrapped(new byte[1]), Duration.ofMillis(DEADLINE_MILLIS)));
+        hangsUpIfCancelledWithoutASlot();
         System.out.println("done");
     }
 
@@ -68,6 +69,23 @@ final class Retries {
             assert hit.call(int.class, "size", upload) == DATA.length;
             Zhit.Lost lost = thrown(Zhit.Lost.class, () -> hit.call("crash"));
             assert lost.answered == 1 && lost.mayHaveRun == 2 : "the hidden request was counted";
+        }
+    }
+
+    /** A listener ignores the frame C until the Hit has a slot. */
+    private static void hangsUpIfCancelledWithoutASlot() throws Exception {
+        var control = new Zhit.Control();
+        try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+                var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
+            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.call("size", wrapped(DATA), control)));
+            new Thread(call).start();
+            try (var link = listener.accept(); var input = new DataInputStream(link.getInputStream())) {
+                assert input.read() == 'E';
+                input.readNBytes(input.readInt());
+                control.cancel();
+                assert input.read() < 0 : "the call still waits for a slot";
+            }
+            assert call.get().mayHaveRun == 0;
         }
     }
 
