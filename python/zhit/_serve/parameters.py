@@ -11,12 +11,16 @@ REMEMBERED = 1000  # How many signatures are cached. Inspecting one takes longer
 
 
 def refuse_moved(cls: type, request: Request) -> None:
-    """The key `names` has the first parameters as the caller knows them. One that no longer exists was just renamed."""
+    """The key `names` has the parameters as the caller knows them. One that no longer exists may just have been renamed."""
     positional, keyword_only = _names_of(cls, request["method"])
+    if request["names"] == positional:
+        return
+    count, keywords = len(request.get("args", ())), request.get("kwargs", ())
+    filled = {*range(count), *(place for place, name in enumerate(positional) if name in keywords)}
     for place, name in enumerate(request["names"]):
-        if name in positional and positional.index(name) != place:
-            change = f"moved from position {place + 1} to {positional.index(name) + 1}"
-        elif name in keyword_only and name not in request.get("kwargs", ()) and place < len(request.get("args", ())):
+        if name in positional and (now := positional.index(name)) != place and filled & {place, now}:
+            change = f"moved from position {place + 1} to {now + 1}"
+        elif name in keyword_only and name not in keywords and place in filled:
             change = "become keyword-only"
         else:
             continue

@@ -6,6 +6,8 @@ using System.Diagnostics;
 using System.IO;
 using System.IO.Compression;
 using System.Linq;
+using System.Net;
+using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Threading;
 using System.Threading.Tasks;
@@ -32,6 +34,7 @@ internal static class Safeguards
     internal interface IRendering
     {
         string Render(int number, int? resolution = null); // With these names, even a second check misses the move.
+        string Print(int number, int resolution);
     }
 
     internal interface IChecked : IRendering
@@ -48,6 +51,7 @@ internal static class Safeguards
     private static Task Main(string[] words) => words[0] switch
     {
         "retry" => Retry(words[1], words[2]),
+        "cancel" => Cancel(),
         "commit" => Commit(words[1]),
         "destroy" => Destroy(words[1]),
         "order" => Order(words[1]),
@@ -82,6 +86,25 @@ internal static class Safeguards
         await using var raw = new Zhit(busy);
         await Expect<Zhit.Busy>(() => raw.AskAsync(request, Stream.Null));
         Console.WriteLine("raw: at " + request.Position);
+    }
+
+    // A listener ignores the frame C until the Hit has a slot, so the client must hang up instead.
+    private static async Task Cancel()
+    {
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
+        using var cancel = new CancellationTokenSource();
+        listener.Start();
+        await using var hit = new Zhit("tcp://" + listener.LocalEndpoint);
+        var call = hit.CallAsync("digest", Unzipping([1]), cancel.Token);
+        using var link = await listener.AcceptTcpClientAsync();
+        using var input = new StreamReader(link.GetStream());
+        while (!(await input.ReadLineAsync()).Contains("list", StringComparison.Ordinal))
+        {
+        }
+
+        await cancel.CancelAsync();
+        Console.WriteLine((await input.ReadToEndAsync()).Length + " more bytes");
+        await Expect<OperationCanceledException>(() => call);
     }
 
     private static async Task Commit(string address)
@@ -161,6 +184,7 @@ internal static class Safeguards
         await hit.CheckAsync<IRendering>();
         await Refuse(render);
         await Refuse(() => Console.WriteLine(pdf.Load().Crop(5, 3).GetAwaiter().GetResult()));
+        await Refuse(() => Console.WriteLine(pdf.Print(1, 300))); // A parameter that the interface lacks has replaced a removed one.
         Console.WriteLine("omitted: " + pdf.Render(1));
         Console.WriteLine("renamed: " + pdf.Scale(1, 300));
         Console.WriteLine("unchecked: " + hit.As<IUnchecked>().Render(1, 300));

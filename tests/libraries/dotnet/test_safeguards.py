@@ -6,7 +6,7 @@ from common import class_worker
 
 pytestmark = pytest.mark.needs("dotnet")
 
-# With an argument, this is the next release: it inserts, renames and swaps parameters.
+# With an argument, this is the next release: it inserts, removes, renames and swaps parameters.
 NATIVE = """
 #include "zhit.hpp"
 
@@ -22,6 +22,7 @@ int main(int count, char **) {
     server.function("load()", [] { return std::make_unique<Doc>(); });
     server.function(is_next ? "render(page, rotate = 0, dpi = 72)" : "render(page, dpi = 72, spare = 0)", join);
     server.function(is_next ? "scale(page, resolution, spare = 0)" : "scale(page, dpi, spare = 0)", join);
+    server.function(is_next ? "print(page, copies = 1, spare = 0)" : "print(page, dpi = 72, copies = 1)", join);
     server.function("note(text)", [notes = std::make_shared<std::string>()](std::string text) { return *notes += text; });
     server.function("mix(list, array, colours)", [join](std::vector<double> list, std::vector<int> array, std::vector<Colour> colours) {
         return join(static_cast<int>(list.at(0)), array.at(0), static_cast<int>(colours.at(0)));
@@ -44,6 +45,7 @@ class First:
     def load(self): return Doc()
     def render(self, page, dpi=72, spare=0): return f"{page} {dpi} {spare}"
     def scale(self, page, dpi, spare=0): return f"{page} {dpi} {spare}"
+    def print(self, page, dpi=72, copies=1): return f"{page} {dpi} {copies}"
     def digest(self, data): return hashlib.sha256(data.read()).hexdigest().upper()
     def receipt(self): yield b"more than one byte"
 
@@ -57,6 +59,7 @@ class Next(First):
     def load(self): return NextDoc()
     def render(self, page, rotate=0, dpi=72): return f"{page} {rotate} {dpi}"
     def scale(self, page, resolution, spare=0): return f"{page} {resolution} {spare}"
+    def print(self, page, copies=1, spare=0): return f"{page} {copies} {spare}"
 """
 
 
@@ -84,6 +87,10 @@ def test_a_retry_after_busy_sends_the_whole_upload(site):
     ]
 
 
+def test_cancelling_an_upload_does_not_wait_for_a_slot(site):
+    assert run(site, "cancel") == ["0 more bytes"]
+
+
 def test_close_throws_if_an_error_of_the_caller_prevented_the_commit(site):
     assert run(site, "commit", serve(site, "python")) == ["Close: Lost", "Dispose: returned", "Close after Lost: returned"]
 
@@ -103,8 +110,9 @@ def test_a_checked_interface_fails_once_its_parameters_have_moved(site, language
     lines = run(site, "release", serve(site, language), serve(site, language, "next"))
     moved = "its parameter {} has moved from position {} to {}; update the caller's interface"
     assert lines[0] == "1 300 0"
-    assert [line.partition("its ")[1] + line.partition("its ")[2] for line in lines[1:5]] == [
+    assert [line.partition("its ")[1] + line.partition("its ")[2] for line in lines[1:6]] == [
         *[moved.format("dpi", 2, 3)] * 3,
         moved.format("width", 1, 2),
+        moved.format("copies", 3, 2),
     ]
-    assert lines[5:] == ["omitted: 1 0 72", "renamed: 1 300 0", "unchecked: 1 300 72", "unchecked: 1 300 72", "1 warning"]
+    assert lines[6:] == ["omitted: 1 0 72", "renamed: 1 300 0", "unchecked: 1 300 72", "unchecked: 1 300 72", "1 warning"]

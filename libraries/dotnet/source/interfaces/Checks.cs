@@ -23,11 +23,11 @@ private sealed class Checks
     }
 
     // Returns null unless the method has passed a check with this Hit's pool.
-    public IEnumerable<string> NamesFor(Zhit hit, string owner, object[] arguments)
+    public IEnumerable<string> NamesFor(Zhit hit, string owner)
     {
         var passed = _passed;
         Binding binding;
-        return passed != null && passed.TryGetValue(hit.PoolKey(), out binding) ? For(binding, owner).NamesFor(arguments) : null;
+        return passed != null && passed.TryGetValue(hit.PoolKey(), out binding) ? For(binding, owner).Names : null;
     }
 
     // A handle may be of a derived class, or even of one that the server did not have yet.
