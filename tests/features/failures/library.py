@@ -31,6 +31,12 @@ static void outlives_crash(zhit_hit *hit) {
     while (!ZHIT_LOAD_(&hit->slots->done)) {}
 }
 
+/* Can lose one change of a handler, as happens if another thread enters zhit's handler at that moment. */
+static volatile int must_lose_change;
+zhit_signal_handler_ signal(int number, zhit_signal_handler_ handler) {
+    return must_lose_change && must_lose_change-- ? NULL : ssignal(number, handler);
+}
+
 static void call(void *state, zhit_hit *hit) {
     const char *request = zhit_read_all(hit, NULL), *text = strchr(request, ' ');
     if (text) fprintf(stderr, "%s\n", text + 1);
@@ -40,6 +46,7 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "wait")) merely_waits(hit);
     if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
     if (!strcmp(request, "huge")) memset(malloc(520 << 20), 1, 520 << 20);
+    if (!strcmp(request, "lose")) must_lose_change = 1;
     if (!strcmp(request, "null")) dereferences_null();
     if (!strcmp(request, "recurse")) recurses("");
     if (!strcmp(request, "overrun")) overruns_buffer();

@@ -92,6 +92,11 @@ def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
         assert "SIGSEGV" in loss(address, "null") and "SIGSEGV" in other.result()
 
 
+def test_a_server_dies_of_its_signal_even_if_the_handler_is_entered_again(site: Site) -> None:
+    address = serve(site, "--live-stacks", path=with_gdb(site, "echo '#0 frame'"))
+    assert "has ended (signal 11)" in loss(address, "lose", "null")
+
+
 def test_a_deadline_that_passes_during_the_hold_does_not_hide_the_crash(site: Site) -> None:
     # The debugger starts after the request, so it outlasts the deadline.
     serve(site, "--live-stacks", "--processes", "1", path=with_gdb(site, "sleep 3; echo '#0 frame'"))

@@ -259,11 +259,25 @@ fn a_file_with_a_shared_name_counts_only_if_it_holds_the_pid() {
 
 #[test]
 fn a_file_may_be_replaced_before_the_debugger_opens_it() {
-    let bench = Bench::new("core", false, None);
-    let core = bench.crash(7, "core").unwrap();
-    assert!(core.is_source_of(""));
-    bench.dump_of(8, "core");
-    assert!(core.is_source_of("[New LWP 7]\n") && !core.is_source_of("[New LWP 8]\n"));
+    for (limit, name) in [(None, "core"), (Some(0), "core.w1")] {
+        let bench = Bench::new("core", false, limit);
+        let core = bench.crash(7, "core").unwrap();
+        assert!(core.is_source_of(""));
+        bench.dump_of(8, name);
+        assert!(core.is_source_of("[New LWP 7]\n") && !core.is_source_of("[New LWP 8]\n"));
+    }
+}
+
+#[test]
+fn a_held_server_waits_if_its_file_would_replace_one_that_is_needed() {
+    let (bench, own) = (Bench::new("core", false, None), std::process::id());
+    let waits = |pid| bench.files.would_replace_other_on(&bench.system, pid, &bench.start());
+    assert!(bench.expects(own, 0));
+    assert!(waits(7) && !waits(own));
+    let reading = bench.crash(own, "core").unwrap();
+    assert!(waits(7));
+    drop(reading);
+    assert!(!waits(7));
 }
 
 #[test]
