@@ -152,12 +152,24 @@ public class Lost : ZhitException
 #endif
 public sealed class Raised : Failed
 {
-    internal Raised(string[] names, string text, string traceback)
-        : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text + AdviceFor(text))
+    /// <summary>Creates the exception, as a fake in a unit test would.</summary>
+    /// <param name="name">The name of the error, such as "KeyError".</param>
+    /// <param name="text">The server's message.</param>
+    public Raised(string name, string text)
+        : this(new[] { NotNull(name, "name") }, text, "")
     {
-        Names = Array.AsReadOnly(names);
+    }
+
+    /// <summary>Creates the exception with base classes and a traceback.</summary>
+    /// <param name="names">The name of the error and the names of its base classes, nearest first.</param>
+    /// <param name="text">The server's message.</param>
+    /// <param name="traceback">Python's traceback, which may be empty.</param>
+    public Raised(string[] names, string text, string traceback)
+        : base(MethodFailed, MessageFor(NotNull(names, "names"), NotNull(text, "text")))
+    {
+        Names = Array.AsReadOnly((string[])names.Clone());
         Text = text;
-        Traceback = traceback;
+        Traceback = NotNull(traceback, "traceback");
     }
 
     /// <summary>Gets the name of the error without its module, such as "KeyError".</summary>
@@ -180,6 +192,16 @@ public sealed class Raised : Failed
     public override string ToString()
     {
         return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
+    }
+
+    private static string MessageFor(string[] names, string text)
+    {
+        if (names.Length == 0)
+        {
+            throw new ArgumentException("cannot create the error: it has no name; pass at least one", "names");
+        }
+
+        return text.Length == 0 ? names[0] : names[0] + ": " + text + AdviceFor(text);
     }
 
     // Servers report their limit of handles as a plain ValueError, and do not know the caller's language.

@@ -1,11 +1,15 @@
 /// <summary>A server's report on a request that still runs.</summary>
 public sealed class Progress
 {
-    internal Progress(long done, long total, string text)
+    /// <summary>Creates a report, as a fake in a unit test would.</summary>
+    /// <param name="done">The work that is done.</param>
+    /// <param name="total">The total amount of work, or 0 if it is unknown.</param>
+    /// <param name="text">A message, which may be empty.</param>
+    public Progress(long done, long total, string text)
     {
         Done = done;
         Total = total;
-        Text = text;
+        Text = NotNull(text, "text");
     }
 
     /// <summary>Gets the work that is done, in a unit that the server chooses.</summary>

@@ -17,7 +17,7 @@ private sealed class ReplyReader : Incoming
     {
         _hit = hit;
         _isTyped = isTyped;
-        Sink = into == null ? null : into.Sink;
+        Sink = into == null ? null : into.Destination;
     }
 
     public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)

@@ -21,4 +21,13 @@ public static final class Into {
     public Into(OutputStream stream) {
         this.stream = Objects.requireNonNull(stream, "stream");
     }
+
+    /**
+     * Lets a fake in a unit test write the pieces.
+     *
+     * @return the stream
+     */
+    public OutputStream destination() {
+        return stream;
+    }
 }

@@ -34,6 +34,18 @@ public static final class Control {
     }
 
     /**
+     * Passes a report to the receiver, as a fake in a unit test would.
+     *
+     * @param done how much of the work is done
+     * @param total all of the work, or 0 if it is unknown
+     * @param text what the server is doing
+     * @throws IOException if the receiver throws it
+     */
+    public void report(long done, long total, String text) throws IOException {
+        progress.report(done, total, text);
+    }
+
+    /**
      * Asks the server to stop, and returns at once. Any thread may call this. The request waits for the server's answer, which is
      * usually {@link Failed} with the code 125, and the Hit goes on. But if a stream is still being sent, the Hit ends with
      * {@link Lost}. Later requests with this control fail without running.

@@ -51,14 +51,33 @@ public static final class Raised extends Failed {
 
     private final String[] classes;
 
-    private Raised(String[] classes, String message, String traceback, Tuple args, Map<?, ?> attributes) {
-        super(RAISED, withoutModule(classes[0]) + ": " + message);
-        this.name = withoutModule(classes[0]);
+    /**
+     * Creates the exception, as a fake in a unit test would.
+     *
+     * @param name the name of the error, such as {@code "KeyError"}
+     * @param message the message, without the name
+     */
+    public Raised(String name, String message) {
+        this(List.of(name), message, "", List.of(), Map.of());
+    }
+
+    /**
+     * Creates the exception with everything that a Python server reports.
+     *
+     * @param classes the error's class and its base classes, nearest first
+     * @param message the message, without the name
+     * @param traceback Python's traceback, which may be empty
+     * @param args the arguments of Python's exception
+     * @param attributes the attributes of Python's exception
+     */
+    public Raised(List<String> classes, String message, String traceback, List<?> args, Map<?, ?> attributes) {
+        super(RAISED, nameOf(classes) + ": " + message);
+        this.name = nameOf(classes);
         this.message = message;
         this.traceback = traceback;
-        this.args = args;
+        this.args = new Tuple(args);
         this.attributes = attributes;
-        this.classes = classes;
+        this.classes = classes.toArray(new String[0]);
     }
 
     /**
@@ -69,6 +88,13 @@ public static final class Raised extends Failed {
      */
     public boolean is(String kind) {
         return Arrays.stream(classes).anyMatch(own -> own.equals(kind) || withoutModule(own).equals(kind));
+    }
+
+    private static String nameOf(List<String> classes) {
+        if (classes.isEmpty()) {
+            throw new IllegalArgumentException("cannot create the error: it has no class; pass at least one");
+        }
+        return withoutModule(classes.get(0));
     }
 
     private static String withoutModule(String name) {

@@ -79,7 +79,7 @@ private static final class Decoder {
         String traceback = expect(String.class, value(error.get("traceback"), 0), "the traceback of the error");
         List<?> args = error.containsKey("args") ? list(error.get("args"), -1) : List.of();
         Object attributes = error.containsKey("attributes") ? value(error.get("attributes"), -1) : Map.of();
-        return new Raised(classes.toArray(new String[0]), message, traceback, new Tuple(args), expect(Map.class, attributes, "attributes"));
+        return new Raised(classes, message, traceback, args, expect(Map.class, attributes, "attributes"));
     }
 
     private Object marker(String type, Map<?, ?> marker, int depth) throws ProtocolException {
