@@ -68,6 +68,18 @@ def test_the_installed_wheel_serves_a_page_on_a_system_like_windows(run_page):
     assert run_page("windows").startswith("PAGE\nthis system has no Unix sockets")
 
 
+@pytest.mark.parametrize("option", ["--target", "--prefix"])
+def test_a_package_outside_the_environment_prefers_its_own_program_to_the_path(site, wheel, option):
+    with zipfile.ZipFile(shutil.copy(wheel, site.folder), "a") as linux_wheel:
+        script = zipfile.ZipInfo(wheel.name.replace("-py3-none-any.whl", ".data/scripts/zhit"))
+        script.external_attr = 0o100755 << 16
+        linux_wheel.writestr(script, "#!/bin/sh\n")
+    site.run(sys.executable, "-m", "pip", "install", "--no-index", "--no-deps", "--no-compile", "-I", option, "vendor", wheel.name)
+    (package,), (program,) = site.folder.glob("vendor/**/zhit/server.py"), site.folder.glob("vendor/**/bin/zhit")
+    found = site.run(sys.executable, "-c", "import zhit.server; print(zhit.server.program())", env={"PYTHONPATH": str(package.parents[1])})
+    equal(found, f"{program}\n")
+
+
 def test_mypy_refuses_exactly_the_wrong_lines(site):
     del site.env["PYTHONPATH"]
     source = (PROGRAMS / "typed.py").read_text()
@@ -81,9 +93,9 @@ def test_mypy_refuses_exactly_the_wrong_lines(site):
 
 def test_a_clone_without_symbolic_links_gives_the_same_wheel(site, wheel):
     clone = site.folder / "clone"
-    for folder in ("python/zhit", "libraries/python"):
+    for folder in ("python/zhit", "libraries/python", "packaging"):
         shutil.copytree(ROOT / folder, clone / folder, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
-    for path in [*ROOT.glob("*.toml"), *ROOT.glob("LICENSE-*")]:
+    for path in [*ROOT.glob("*.toml"), *ROOT.glob("LICENSE-*"), ROOT / "README.md"]:
         shutil.copy(path, clone)
     for link in [path for path in clone.rglob("*") if path.is_symlink()]:
         target = link.readlink()
