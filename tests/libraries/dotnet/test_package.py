@@ -5,7 +5,9 @@ The file runs alone, with the longer time limit, because it may install an SDK, 
 # alone
 
 import shutil
+import zipfile
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 from support import LIBRARIES, free_port
@@ -13,6 +15,7 @@ from support import LIBRARIES, free_port
 pytestmark = [pytest.mark.release, pytest.mark.needs("mono", "mcs", "micromamba")]
 
 INSTALL_SECONDS = 600
+ADDRESS = "https://forge.example/owner/zhit"
 
 PROJECT = """
 <Project Sdk="Microsoft.NET.Sdk">
@@ -48,7 +51,7 @@ class Page
 
 @pytest.fixture(scope="module")
 def package(shared_site):
-    return Path(shared_site.run(LIBRARIES / "dotnet/package", "out", seconds=INSTALL_SECONDS).strip())
+    return Path(shared_site.run(LIBRARIES / "dotnet/package", "out", env={"ZHIT_REPOSITORY": ADDRESS}, seconds=INSTALL_SECONDS).strip())
 
 
 @pytest.fixture
@@ -59,8 +62,9 @@ def port(site):
     return port
 
 
-def test_an_empty_dotnet_8_project_installs_the_package_and_calls_a_pool(site, package, port):
-    dotnet = site.run(LIBRARIES / "dotnet/compile", "--oldest", seconds=INSTALL_SECONDS).strip()
+@pytest.fixture
+def dotnet(site):
+    path = site.run(LIBRARIES / "dotnet/compile", "--oldest", seconds=INSTALL_SECONDS).strip()
     site.env.update(
         HOME=str(site.folder),
         NUGET_PACKAGES=str(site.folder / "packages"),
@@ -70,9 +74,46 @@ def test_an_empty_dotnet_8_project_installs_the_package_and_calls_a_pool(site, p
         DOTNET_SKIP_WORKLOAD_INTEGRITY_CHECK="1",
         DOTNET_SYSTEM_GLOBALIZATION_INVARIANT="1",
     )
-    site.write("shop/shop.csproj", PROJECT.replace("VERSION", package.stem.removeprefix("Zhit.")))
+    return path
+
+
+def build(site, dotnet, package, project):
+    site.write("shop/shop.csproj", project.replace("VERSION", package.stem.removeprefix("Zhit.")))
     site.write("shop/Page.cs", PAGE)
-    site.run(dotnet, "build", "shop", "--disable-build-servers", "--source", package.parent, "-o", "built", seconds=INSTALL_SECONDS)
+    return site.run(dotnet, "build", "shop", "--disable-build-servers", "--source", package.parent, "-o", "built", seconds=INSTALL_SECONDS)
+
+
+def test_the_package_has_what_the_gallery_requires(package):
+    with zipfile.ZipFile(package) as files:
+        nuspec, page = ElementTree.fromstring(files.read("Zhit.nuspec")), files.read("README.md").decode()
+    assert nuspec.findtext(".//{*}licenseUrl").endswith("/" + nuspec.findtext(".//{*}license").replace(" ", "%20"))
+    assert nuspec.find(".//{*}repository").get("url") == ADDRESS
+    assert f"]({ADDRESS}/blob/" in page and "](../" not in page
+
+
+@pytest.mark.parametrize("framework", ["net462", "net8.0", "netstandard2.0"])
+def test_the_identity_of_the_assembly_never_changes(site, package, framework):
+    shutil.unpack_archive(package, site.folder / "package", "zip")
+    source = "class P { static void Main(string[] w) { System.Console.Write(System.Reflection.AssemblyName.GetAssemblyName(w[0])); } }"
+    site.run("mcs", site.write("Name.cs", source))
+    identity = site.run("mono", "Name.exe", f"package/lib/{framework}/Zhit.dll")
+    assert identity == "Zhit, Version=1.0.0.0, Culture=neutral, PublicKeyToken=a2a4df0bcddbb261"
+
+
+@pytest.mark.parametrize("framework", ["net6.0", "netstandard2.0"])
+def test_another_target_gets_a_warning_with_the_remedy_and_no_error(site, dotnet, package, framework):
+    # The SDK would download the target's reference assemblies, so use its own.
+    references = f"""
+      <PropertyGroup><DisableImplicitFrameworkReferences>true</DisableImplicitFrameworkReferences></PropertyGroup>
+      <ItemGroup><Reference Include="{Path(dotnet).parent}/packs/Microsoft.NETCore.App.Ref/*/ref/*/*.dll" /></ItemGroup>
+    </Project>"""
+    project = PROJECT.replace("net8.0", framework).replace("Exe", "Library").replace("</Project>", references)
+    printed = build(site, dotnet, package, project)
+    assert "warning ZHIT001" in printed and "Target net8.0" in printed
+
+
+def test_an_empty_dotnet_8_project_installs_the_package_and_calls_a_pool(site, dotnet, package, port):
+    assert "ZHIT001" not in build(site, dotnet, package, PROJECT)
     assert site.run(dotnet, "built/shop.dll", f"tcp://localhost:{port}") == "a page\nanother page\n"
 
 
