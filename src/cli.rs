@@ -126,7 +126,9 @@ pub fn parse() -> Command {
 fn print_clap_message(message: &clap::Error) {
     let screen = Screen::stderr();
     let is_help = message.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
-    match screen.columns().filter(|_| message.use_stderr() && !is_help) {
+    let is_error = message.use_stderr() && !is_help;
+    let columns = if is_error { screen.columns() } else { None };
+    match columns {
         Some(columns) if screen.has_colour() => usage_error(&message.render().ansi().to_string(), columns),
         Some(columns) => usage_error(&message.render().to_string(), columns),
         // A closed pipe is not an error.

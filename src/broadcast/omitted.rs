@@ -18,8 +18,10 @@ const NAMES_CHECKED_MAX: usize = 1000;
 /// The hosts without a matching worker. If no worker matches at all, the error and the summary line already report
 /// that.
 fn empty_hosts(all: &Coordinator) -> Vec<String> {
-    let has_worker = all.counts_without_excused().expected > 0;
-    all.empty_hosts().filter(|_| has_worker).cloned().collect()
+    if all.counts_without_excused().expected == 0 {
+        return Vec::new();
+    }
+    all.empty_hosts().cloned().collect()
 }
 
 fn is_named(all: &Coordinator, host: &str) -> bool {

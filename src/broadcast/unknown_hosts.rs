@@ -29,7 +29,10 @@ pub(super) struct UnknownHosts {
 impl UnknownHosts {
     /// The hosts that `--to` and `--except` would have selected.
     pub(super) fn of(all: &Coordinator, brokers: &BrokerClient) -> Self {
-        let Some((broker, hosts)) = brokers.hosts_of_broker().filter(|_| !all.is_pool_private()) else {
+        if all.is_pool_private() {
+            return Self::default();
+        }
+        let Some((broker, hosts)) = brokers.hosts_of_broker() else {
             return Self::default();
         };
         let config = all.config();

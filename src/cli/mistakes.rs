@@ -246,7 +246,10 @@ fn command_in(words: &[OsString]) -> Option<String> {
 
 /// Advice about an unknown flag that stands before its command, or names a host as only another command does.
 fn misplaced_flag(words: &[OsString], at: usize) -> Option<String> {
-    let word = words[at].to_str().filter(|_| !words[..at].contains(&"--".into()))?;
+    if words[..at].contains(&"--".into()) {
+        return None;
+    }
+    let word = words[at].to_str()?;
     let flag = word.split('=').next()?;
     let long = flag.strip_prefix("--");
     let short = flag.strip_prefix('-')?.chars().next();

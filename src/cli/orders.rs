@@ -149,11 +149,12 @@ pub(super) fn drain(
 
 /// Where Python applications run their pools if this machine's layout has hosts.
 fn python_pools(place: &PlaceInCluster) -> Option<RuntimePath> {
+    if place.cluster == APART {
+        return None;
+    }
     let given = place.is_given.then(|| place.host.clone());
     let identity = identify(APART, given, &Layout::default(), false);
-    RuntimePath::from_env(APART, &identity.dir)
-        .ok()
-        .filter(|_| place.cluster != APART)
+    RuntimePath::from_env(APART, &identity.dir).ok()
 }
 
 pub(super) fn resume(

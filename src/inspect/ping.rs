@@ -117,7 +117,10 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit,
 /// The pool to show, or `None` for all.
 fn only_pool(options: &PingOptions) -> Option<&str> {
     // Needed by: scripts that read all pools from the output of `--wait-ready TIME --pool NAME`.
-    options.pool.as_deref().filter(|_| options.wait_ready.is_none())
+    if options.wait_ready.is_some() {
+        return None;
+    }
+    options.pool.as_deref()
 }
 
 impl Series<'_> {

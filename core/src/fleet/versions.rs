@@ -20,7 +20,11 @@ impl Fleet {
     /// Replaces the servers, because their program or address may have changed.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
         let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
-        let fallback = self.next_fallback(policy).filter(|_| has_predecessor);
+        let fallback = if has_predecessor {
+            self.next_fallback(policy)
+        } else {
+            None
+        };
         self.complete_fallback(now, fallback, out);
         self.rollout
             .on_reload(policy, self.positions.len(), has_predecessor, fallback);

@@ -1,5 +1,6 @@
 //! Remembers what the limit needs to know about the callers that have a slot.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -24,8 +25,10 @@ impl<K: Copy + Ord> Served<K> {
     /// Records a caller, and the pool that its connection was `passed_to`. Repeating this changes nothing.
     pub(super) fn add(&mut self, id: K, passed_to: Option<&str>, is_admitted: bool) {
         self.admitted.extend(is_admitted.then_some(id));
-        if let Some(pool) = passed_to.filter(|_| !self.passed.contains_key(&id)) {
-            self.passed.insert(id, pool.to_owned());
+        if let Some(pool) = passed_to
+            && let Entry::Vacant(entry) = self.passed.entry(id)
+        {
+            entry.insert(pool.to_owned());
             *self.counts.entry(pool.to_owned()).or_default() += 1;
         }
     }

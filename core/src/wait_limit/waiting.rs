@@ -112,7 +112,10 @@ impl<K: Copy + Ord> Waiting<K> {
     /// are the `passed` ones, and the ones before `id` whose slot has not answered.
     pub(super) fn overbooked(&self, id: K, passed: usize) -> usize {
         let here = QueueId::Broker(None);
-        let answer = self.answers.get(&here).filter(|_| self.queues.contains_key(&here));
+        if !self.queues.contains_key(&here) {
+            return 0;
+        }
+        let answer = self.answers.get(&here);
         let leased = answer.and_then(|answer| Some(answer.slots? - answer.unleased));
         leased.map_or(0, |leased| {
             (passed + self.asking_here.range(..id).count()).saturating_sub(leased)

@@ -82,7 +82,7 @@ impl LastOutput {
     fn on_user_began(&mut self, has_unended_hits: bool) {
         self.users += 1;
         let is_alone = self.users == 1 && !has_unended_hits;
-        let pipe = self.pipe.as_ref().filter(|_| is_alone);
+        let pipe = if is_alone { self.pipe.as_ref() } else { None };
         let unread = pipe.and_then(|pipe| rustix::io::ioctl_fionread(pipe).ok());
         self.transcript = unread.map(Transcript::after);
     }
