@@ -8,21 +8,24 @@
 #[macro_use]
 extern crate harness;
 
+mod access_log;
 mod binary;
 mod broadcast;
 mod broadcast_warnings;
 mod bytes;
 mod calls;
+mod child_processes;
 mod choosing_workers;
 mod clients;
 mod codes;
+mod coprocess_lifecycle;
 mod coprocesses;
 mod dead_hosts;
 mod direct;
 mod directory;
 mod distance;
 mod environment;
-mod families;
+mod explanations;
 #[cfg(debug_assertions)]
 mod fault_points;
 mod faults;
@@ -37,7 +40,6 @@ mod isolation;
 mod json_keys;
 mod keys;
 mod layouts;
-mod lifecycle;
 mod local;
 mod log;
 mod mesh;
@@ -46,23 +48,21 @@ mod operators;
 mod other_hosts;
 mod ping;
 mod queues;
-mod requests;
 mod reused_programs;
 mod script_options;
 mod scripted;
 mod serve;
-mod service;
 mod shared_hits;
 mod shell;
+mod skipped_hosts;
 mod slots;
 mod sockets;
 mod stale_state;
-mod surprises;
+mod systemd;
+mod top;
 mod tour;
-mod unasked;
 mod verbose;
 mod waiting;
-mod watch;
 
 fn main() -> std::process::ExitCode {
     harness::main()

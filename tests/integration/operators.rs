@@ -1,13 +1,13 @@
 //! Everyday operations: missing programs, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
 mod copies;
+mod failing_workers;
 mod membership;
 mod omissions;
 mod orders;
 mod reaching;
 mod releases;
 mod rollouts;
-mod setbacks;
 mod shortages;
 
 use std::fs;

@@ -1,12 +1,11 @@
 //! Plain sockets (docs/sockets.md): client and server are ordinary programs, and each connection is a Hit.
 
+mod abandoned_requests;
 mod broadcasts;
 mod c_client;
-mod causes;
 mod codes;
 mod cuts;
 mod deaths;
-mod demand;
 mod failures;
 mod frames;
 mod full_pools;
@@ -17,12 +16,13 @@ mod listener;
 mod listener_counts;
 mod max_waiting;
 mod memory;
+mod min_processes;
 mod offers;
-mod places;
 mod preload;
 mod processes;
 mod raw;
 mod ready;
+mod reasons_for_lost;
 mod records;
 mod replacement;
 mod reports;
@@ -35,8 +35,8 @@ mod storm;
 mod supervision;
 mod tcp;
 pub(crate) mod tls;
+mod trials;
 mod under_load;
-mod whole_hits;
 mod without_broker;
 
 use std::fs;
