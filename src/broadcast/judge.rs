@@ -101,7 +101,14 @@ impl Judge {
 
     /// Corrects an answer from a worker of this host.
     pub(super) fn on_answer(&mut self, host: usize, answer: &mut Answer) {
-        if self.rule == Rule::Ignore || answer.is_about_cancel || answer.is_from_command {
+        if answer.is_about_cancel || answer.is_from_command {
+            return;
+        }
+        // Needed by: workers up to 0.16.0, which answer ok if a server exits with 0 during the method.
+        if answer.failed_servers.as_ref().is_some_and(|failed| !failed.is_empty()) {
+            fail(answer, Status::Refused);
+        }
+        if self.rule == Rule::Ignore {
             return;
         }
         if let Some(part) = answer.part {
@@ -238,6 +245,21 @@ mod tests {
             let (status, note) = judged(&mut judge(&Question::Plain, request, pool, is_strict), ok(RAISED));
             assert_eq!((status, &*note), expected, "{request}");
         }
+    }
+
+    #[test]
+    fn an_old_worker_that_answers_ok_fails_if_it_lists_a_failed_server() {
+        let server = FailedServer {
+            pid: 7,
+            state: WorkState::Idle,
+            note: String::new(),
+        };
+        let answer = Answer {
+            failed_servers: Some(vec![server]),
+            ..ok("")
+        };
+        let mut judge = judge(&Question::Plain, "stats", Some("p"), false);
+        assert_eq!(judged(&mut judge, answer).0, Status::Refused);
     }
 
     #[test]

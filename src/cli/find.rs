@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zhit_core::text::choice::nearest;
+use zhit_core::text::without_secrets;
 
 use super::PlaceArgs;
 use crate::layout::{self, Layout, PlaceInCluster, Search};
@@ -64,6 +65,22 @@ impl Location {
             }
             _ => Self::find(args, true),
         }
+    }
+
+    /// The location of a server that asks its own pool. Its worker keeps running with the layout that it read earlier,
+    /// so a file that has since become invalid must not stop the broadcast.
+    pub(super) fn of_own_pool(args: &PlaceArgs) -> Result<Self, String> {
+        Self::find(args, false).or_else(|why| {
+            let file = args.layout.clone().or_else(|| layout::find().file);
+            if file.is_none_or(|file| read(&file, args, &mut Vec::new()).is_ok()) {
+                return Err(why);
+            }
+            let mut location = Self::without_layout(args, false);
+            let why = without_secrets(&why);
+            let note = format!("broadcast: cannot read the layout, so only this host is asked: {why}");
+            location.notes.push(note);
+            Ok(location)
+        })
     }
 
     fn apart(args: &PlaceArgs, serves: bool) -> Self {

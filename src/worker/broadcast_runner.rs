@@ -197,12 +197,10 @@ impl BroadcastRunner {
         }
         let is_too_long = running.is_reply_too_long();
         running.log_end(now, if is_too_long { Status::Refused } else { status }, &self.worker);
-        let advice = match self.worker.fixed.settings.on_broadcast() {
-            OnBroadcast::Command(_) if running.is_streamed => {
-                "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
-            }
-            OnBroadcast::Command(_) => "use --stream, which has no limit, or a Hit (zhit client)",
-            _ => "use a Hit (zhit client)",
+        let replier = match self.worker.fixed.settings.on_broadcast() {
+            OnBroadcast::Command(_) if running.is_streamed => Replier::StreamedCommand,
+            OnBroadcast::Command(_) => Replier::Command,
+            _ => Replier::Servers,
         };
         let is_cut = running.stderr.len() >= STDERR_SHOWN_BYTES;
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
@@ -226,7 +224,7 @@ impl BroadcastRunner {
         } else {
             None
         };
-        let (status, note, body) = conclude(status, note, running.reply, running.reply_max, stderr.trim(), advice);
+        let (status, note, body) = conclude(status, note, running.reply, running.reply_max, stderr.trim(), replier);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
         let sandbox = if has_failed { self.worker.sandbox.as_ref() } else { None };
         let mut note = match memory_note {
@@ -392,6 +390,40 @@ fn origin_of(ask: &Ask) -> &'static str {
     }
 }
 
+/// Who wrote a reply.
+#[derive(Clone, Copy)]
+enum Replier {
+    Command,
+    StreamedCommand,
+    Servers,
+}
+
+/// Explains what became of an oversized reply. For servers, `stderr` lists those that failed for other reasons.
+fn explain_long_reply(status: Status, reply_max: usize, stderr: &str, replier: Replier) -> String {
+    let cause = format!("the reply is longer than {reply_max} bytes, the limit for broadcasts");
+    let advice = match replier {
+        Replier::Command => "use --stream, which has no limit, or a Hit (zhit client)",
+        Replier::StreamedCommand => {
+            "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
+        }
+        Replier::Servers => {
+            let note =
+                format!("the method ran, but {cause}, so it was dropped; return less, or use a Hit (zhit client)");
+            return if stderr.is_empty() {
+                note
+            } else {
+                format!("{note}; {stderr}")
+            };
+        }
+    };
+    let effect = if status == Status::Refused {
+        "the command was stopped"
+    } else {
+        "it was dropped"
+    };
+    format!("{cause}, so {effect}; {advice}")
+}
+
 /// Builds the answer's status, note and body after the handler has finished. An oversized reply is refused even if the
 /// handler succeeded.
 fn conclude(
@@ -400,16 +432,10 @@ fn conclude(
     reply: Vec<u8>,
     reply_max: usize,
     stderr: &str,
-    advice: &str,
+    replier: Replier,
 ) -> (Status, String, Bytes) {
     if reply.len() > reply_max {
-        let effect = if status == Status::Refused {
-            "the command was stopped"
-        } else {
-            "it was dropped"
-        };
-        let note =
-            format!("the reply is longer than {reply_max} bytes, the limit for broadcasts, so {effect}; {advice}");
+        let note = explain_long_reply(status, reply_max, stderr, replier);
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {
@@ -427,7 +453,7 @@ mod tests {
     use super::*;
 
     fn concluded(status: Status, body: &[u8], stderr: &str) -> (Status, String, Bytes) {
-        conclude(status, "why".to_owned(), body.to_vec(), 4, stderr, "advice")
+        conclude(status, "why".to_owned(), body.to_vec(), 4, stderr, Replier::Command)
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The
 //! reply contains all their answers, oldest process first. If a process does not answer within the patience, the reply
-//! says that it hangs, but the worker does not replace it.
+//! says that it hangs, but the worker does not replace it. The next broadcast waits one more patience for that process.
+//! Later ones do not wait, because they run one at a time, and their delays would add up.
 //!
 //! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process
 //! that has started.
@@ -229,8 +230,8 @@ impl ServerBroadcast {
             total += asked.reply.len() + "\n".len();
             if total > BROADCAST_BYTES_MAX {
                 let note = format!(
-                    "this answer makes the reply longer than {BROADCAST_BYTES_MAX} bytes, the limit for all servers together; \
-                     return less"
+                    "the method ran, but its answer makes the reply longer than {BROADCAST_BYTES_MAX} bytes, the limit for all \
+                     servers together; return less"
                 );
                 asked.phase = Phase::Over((Status::Refused, note));
             }
@@ -293,13 +294,16 @@ impl AskedServer {
         let patience = question.patience();
         let socket = match target.endpoint.connect_broadcast() {
             Ok(connected) => connected,
-            Err(why) => {
+            Err(blocked) => {
                 // Allow extra time for a server to start only if no other server is serving its Hits meanwhile.
                 let patience = patience * if target.is_awaited { START_PATIENCES } else { 1 };
-                if now.since(self.active_at) < patience {
+                if !blocked.is_stuck && now.since(self.active_at) < patience {
                     return Phase::Waiting(claim);
                 }
-                return self.late(claim.is_held(false), why, patience);
+                if !target.is_starting {
+                    target.endpoint.on_broadcast_gave_up();
+                }
+                return self.late(claim.is_held(false), blocked.why, patience);
             }
         };
         self.name = claim.name();
@@ -358,8 +362,9 @@ impl AskedServer {
     fn closed(&self, why: String) -> Phase {
         let end = self.info.as_ref().and_then(|process| process.end.get());
         let status = end.map_or(Status::Refused, |(status, _)| *status);
-        // Even a clean exit is a failure here, because the process should have answered first.
-        Phase::Over((if status.is_ok() { Status::Exit(0) } else { status }, why))
+        // Even a clean exit is a failure here, because the process should have answered first. `Exit(0)` would not do:
+        // on the wire, it is the same as `Ok`.
+        Phase::Over((if status.is_ok() { Status::Refused } else { status }, why))
     }
 
     fn late(&self, is_held: bool, why: &str, patience: Duration) -> Phase {

@@ -32,7 +32,32 @@ struct Listening {
     /// Since when connections have been waiting, and the number of the newest one at that time.
     waiting_since: (Moment, u64),
     broadcast: Option<LastBroadcast>,
+    /// What was in the way when a broadcast last gave up waiting to connect.
+    given_up_on: Option<Obstacle>,
 }
+
+/// What keeps a broadcast from connecting. It compares equal for as long as the server makes no progress with it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    /// The server has not closed the connection with this number.
+    Broadcast(u64),
+    /// Other connections are waiting to be accepted.
+    Queue { since: Moment, answered: u64 },
+}
+
+/// Why a broadcast cannot connect yet.
+#[derive(Debug)]
+pub(crate) struct Blocked {
+    /// Follows the server's name in a message.
+    pub(crate) why: &'static str,
+    /// Set if an earlier broadcast has already waited in vain for the same obstacle.
+    pub(crate) is_stuck: bool,
+}
+
+const NOT_ACCEPTING: Blocked = Blocked {
+    why: "has taken no connection",
+    is_stuck: false,
+};
 
 /// The connection of the last broadcast.
 struct LastBroadcast {
@@ -47,6 +72,16 @@ impl Listening {
         let connection = self.socket.connect()?;
         self.connected += 1;
         Ok(connection)
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        match &self.broadcast {
+            Some(last) if !dial::is_closed(&last.connection) => Some(Obstacle::Broadcast(last.number)),
+            _ => self.socket.has_waiting().then_some(Obstacle::Queue {
+                since: self.waiting_since.0,
+                answered: self.answered,
+            }),
+        }
     }
 }
 
@@ -75,6 +110,7 @@ impl Endpoint {
             answered: 0,
             waiting_since: (now, 0),
             broadcast: None,
+            given_up_on: None,
         };
         self.lock().insert(listening).connect()
     }
@@ -127,24 +163,31 @@ impl Endpoint {
 
     /// Connects a broadcast, or says why it must wait. This keeps a hung process from collecting broadcasts, each with
     /// its own thread.
-    pub(crate) fn connect_broadcast(&self) -> Result<OwnedFd, &'static str> {
-        let takes_no_connection = "has taken no connection";
+    pub(crate) fn connect_broadcast(&self) -> Result<OwnedFd, Blocked> {
         let mut listening = self.lock();
-        let listening = listening.as_mut().ok_or(takes_no_connection)?;
-        if listening.socket.has_waiting() {
-            return Err(takes_no_connection);
+        let listening = listening.as_mut().ok_or(NOT_ACCEPTING)?;
+        if let Some(obstacle) = listening.obstacle() {
+            let why = match obstacle {
+                Obstacle::Broadcast(_) if !listening.socket.has_waiting() => "has not ended the last broadcast",
+                _ => NOT_ACCEPTING.why,
+            };
+            let is_stuck = listening.given_up_on == Some(obstacle);
+            return Err(Blocked { why, is_stuck });
         }
-        let last = listening.broadcast.as_ref();
-        if last.is_some_and(|last| !dial::is_closed(&last.connection)) {
-            return Err("has not ended the last broadcast");
-        }
-        let connection = listening.connect().map_err(|_| takes_no_connection)?;
+        let connection = listening.connect().map_err(|_| NOT_ACCEPTING)?;
         listening.broadcast = Some(LastBroadcast {
-            connection: connection.try_clone().map_err(|_| takes_no_connection)?,
+            connection: connection.try_clone().map_err(|_| NOT_ACCEPTING)?,
             number: listening.connected,
             is_over: false,
         });
         Ok(connection)
+    }
+
+    /// A broadcast has stopped waiting to connect. Later ones need not wait until the server makes progress.
+    pub(crate) fn on_broadcast_gave_up(&self) {
+        if let Some(listening) = &mut *self.lock() {
+            listening.given_up_on = listening.obstacle();
+        }
     }
 
     /// Tells the server that nothing more will arrive on the connection of the last broadcast.
@@ -204,6 +247,30 @@ mod tests {
         let _hit = endpoint.connect().unwrap();
         assert_eq!(endpoint.waiting_for(works_at, false), Duration::ZERO);
         assert_eq!(endpoint.waiting_for(works_at + START, false), START);
+    }
+
+    #[test]
+    fn a_server_counts_as_stuck_only_until_it_makes_progress() {
+        let dir = tempfile::tempdir().unwrap();
+        let endpoint = Endpoint::new(dir.path().join("server"));
+        let _waiting = endpoint.listen(Moment::ZERO).unwrap();
+        let accept = || rustix::net::accept(endpoint.inherit().unwrap()).unwrap();
+        let is_stuck = || endpoint.connect_broadcast().unwrap_err().is_stuck;
+        assert!(!is_stuck());
+        endpoint.on_broadcast_gave_up();
+        assert!(is_stuck());
+        endpoint.on_answered(1);
+        assert!(!is_stuck());
+        accept();
+        for _ in 0..2 {
+            let _broadcast = endpoint.connect_broadcast().unwrap();
+            let accepted = accept();
+            assert!(!is_stuck());
+            endpoint.on_broadcast_gave_up();
+            assert!(is_stuck());
+            // Unlike closing, this also works while another test's child still has a copy of the descriptor.
+            rustix::net::shutdown(&accepted, Shutdown::Both).unwrap();
+        }
     }
 
     #[test]
