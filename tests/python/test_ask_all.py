@@ -1,16 +1,21 @@
 """One call runs a classmethod in each server process, and names the servers that fail or hang."""
 
+import os
 import sys
+import time
 
 import pytest
 import zhit
 from pools import User
-from support import equal
+from support import equal, eventually
 from zhit._caller import broadcasts
 
 PROCESS = """pool.ask_all('ask', 'int(os.environ["ZHIT_PROCESS"])')"""
 TROUBLE = "[lambda: b'fine', lambda: 1 / 0, lambda: os._exit(9), threading.Event().wait][int(os.environ['ZHIT_PROCESS']) - 1]()"
 SERVER = ("--broadcast-to-server", "--patience", "3s", "--server", "--", sys.executable, "-m", "zhit.host", "probe:Probe")
+HUNG_SECONDS = 5
+LATER_BROADCASTS = 10
+STICK = "os.getpid() == {} and open('gate').close()"
 
 
 def test_a_pool_answers_while_a_page_has_a_slot(site):
@@ -42,6 +47,48 @@ def test_a_worker_without_broadcast_to_server_has_failed(site):
     assert "--broadcast-to-server" in user("str(*answers.failed.values())")
 
 
+def test_a_workers_command_never_runs(site):
+    user = User(site)
+    site.worker("--pool", "plain", "--on-broadcast", "touch restarted", *SERVER[3:])
+    user("(answers := zhit.Pool('probe:Probe', address='unused.sock', pool='plain').ask_all('ask', '1'))")
+    assert not (site.folder / "restarted").exists()
+    assert "--on-broadcast" in user("str(*answers.failed.values())")
+
+
+def test_a_named_pool_may_answer_with_pickles(site):
+    user = User(site, "'probe:Probe', address='unused.sock', pool='probes', pickle=True")
+    site.worker("--pool", "probes", *SERVER, "--pickle")
+    user("(answers := pool.ask_all('ask', 'range(3)'))")
+    equal(user("[repr(*answers.results.values()), answers.failed]"), ["range(0, 3)", {}])
+
+
+def test_a_binary_without_the_flag_for_calls_still_asks(site):
+    old = site.write(
+        "old", '#!/bin/sh\ncase "$*" in *--encoded-call*) echo "unexpected --encoded-call" >&2; exit 2; esac\nexec zhit "$@"\n'
+    )
+    old.chmod(0o755)
+    user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
+    site.worker("--pool", "probes", *SERVER)
+    user(f"setattr(sys.modules['zhit._caller.broadcasts'], 'program', lambda: {str(old)!r})")
+    equal(user("list(pool.ask_all('ask', '7').results.values())"), [7])
+
+
+@pytest.mark.modes("children", "program")
+def test_a_stuck_server_delays_only_the_next_broadcast(site):
+    user = User(site, "'probe:Probe', processes=2")
+    os.mkfifo(site.folder / "gate")
+    stick = STICK.format(user("call(pool, 'run', 'os.getpid()')"))
+    count = f"(len((answers := pool.ask_all('ask', {stick!r})).results), len(answers.hung))"
+    for _ in range(2):
+        equal(user(count), (1, 1))
+    began = time.monotonic()
+    for _ in range(LATER_BROADCASTS):
+        equal(user(count), (1, 1))
+    assert time.monotonic() - began < LATER_BROADCASTS * HUNG_SECONDS, "each has waited for the stuck server"
+    (site.folder / "gate").write_text("")
+    eventually("both servers answer again", lambda: user("len(pool.ask_all('ask', '1').results)") == 2)
+
+
 def problems(**more):
     evidence = "the server (pid 7) has ended (exit 9); the server (pid 8) has not answered for 5s"
     answers = zhit.Answers()
@@ -53,6 +100,7 @@ def test_ask_all_reads_the_field_of_failed_servers():
     servers = [{"pid": 1, "verdict": "failed", "evidence": "any text"}, {"pid": 2, "verdict": "held", "evidence": "any text"}]
     equal(problems(failed_servers=servers), ({"a/w1/1": "any text"}, ["a/w1/2"]))
     equal(problems(failed_servers=[]), ({}, ["a/w1"]))
+    equal(problems(failed_servers=servers[:1], verdict="ok"), ({"a/w1/1": "any text"}, []))
 
 
 @pytest.mark.parametrize("old", [{}, {"failed_servers": None}])
