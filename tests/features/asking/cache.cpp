@@ -1,4 +1,5 @@
-/* A server with a cache in each process. The file `trouble-PID` makes that process raise or crash in a broadcast. */
+/* A server with a cache in each process. The file `trouble-PID` makes that process raise, crash or exit in a broadcast.
+ */
 
 #include "zhit.hpp"
 
@@ -35,6 +36,9 @@ size_t drop_cache(const std::string &prefix) {
     }
     if (trouble == "crash") {
         static_cast<void>(raise(SIGKILL));
+    }
+    if (trouble == "exit") {
+        _exit(0);
     }
     std::lock_guard<std::mutex> guard(mutex);
     std::vector<std::string> kept;
@@ -87,6 +91,8 @@ int main() {
     });
     server.broadcast("lock()", [] { throw Locked(); });
     server.broadcast("nothing()", [] {});
+    server.broadcast("count(bytes)", [](const std::vector<uint8_t> &bytes) { return bytes.size(); });
+    server.broadcast("text(size)", [](size_t size) { return std::string(size, 'x'); });
     server.broadcast("ask_again()", [] { zhit::ask_all("nothing"); });
 
     server.function("pid()", [] { return getpid(); });
@@ -97,6 +103,9 @@ int main() {
     server.function("ask_with_a_record()", [] { return zhit::ask_all<Usage>("echo", Usage{"Zoë\n", {0.5}}, 3); });
     server.function("ask_in_latin1()", [] { return zhit::ask_all<size_t>("drop_cache", "Zo\xeb"); });
     server.function("ask_for_text()", [] { return zhit::ask_all<std::string>("in_c"); });
+    server.function("send_bytes(size)",
+                    [](size_t size) { return zhit::ask_all<size_t>("count", std::vector<uint8_t>(size, 200)); });
+    server.function("fetch_text(size)", [](size_t size) { zhit::ask_all("text", size); });
     server.function("ask_in_plain_text(request)", ask_in_plain_text);
     return server.serve();
 }

@@ -6,6 +6,7 @@ import re
 import shutil
 
 import pytest
+from support import eventually
 
 pytestmark = pytest.mark.needs("c++")
 
@@ -98,6 +99,59 @@ def test_values_travel_in_both_directions_without_zhit_on_the_path(alone):
     assert "cannot start one" in alone.call("ask", "=ask_again", code=1)[1]
 
 
+def test_a_server_that_exits_with_0_has_failed(alone):
+    alone.start("alpha", TO_SERVERS)
+    for _ in range(5):  # The status depends on whether the worker has already seen the exit.
+        output = eventually("both servers answer", lambda: (text := alone.broadcast("--call", "in_c")[0]).count("\n") == 2 and text)
+        alone.site.write("trouble-" + re.findall(r"(\d+):", output)[0], "exit")
+        assert "expected 1 = 0 ok + 1 failed" in alone.broadcast("--call", "drop_cache", "=x", code=1)[1]
+
+
+def test_too_large_arguments_run_nothing_but_too_large_results_have_run(alone):
+    pids = alone.start("alpha", TO_SERVERS)
+    size = 768 * 1024 - 200  # The rest of the call needs some room.
+    assert json.loads(alone.call("send_bytes", f"size:={size}")[0]) == {f"alpha/w1/{pid}": size for pid in pids}
+    assert "larger than 768 KiB, so nothing ran" in alone.call("send_bytes", f"size:={size + 200}", code=1)[1]
+    for _, errors in alone.broadcast("--call", "text", "size:=500000", code=1), alone.call("fetch_text", "size:=500000", code=1):
+        assert "the method ran, but" in errors
+        assert "arrived from 0 servers" in errors
+
+
+def test_stderr_cannot_spoil_the_report(alone):
+    """The wrapper writes more than a socket holds, in lines that look like the report."""
+    wrapper = alone.site.write(
+        "noisy", f'#!/bin/sh\nyes \'{{"members":[]}}\' | head -n 30000 >&2\nexec {alone.site.folder}/bin/zhit "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    alone.server = alone.site.write("wrapped", f"#!/bin/sh\nZHIT_PROGRAM={wrapper} exec {alone.server}\n")
+    alone.server.chmod(0o755)
+    alone.start("alpha", TO_SERVERS)
+    assert alone.call("ask", "=nothing")[0] == "2\n"
+
+
+def test_a_service_that_a_broadcast_started_can_ask(alone):
+    pids = alone.start("alpha", TO_SERVERS, env={"ZHIT_BROADCAST": "1" * 32})
+    alone.call("clear", "=x")
+    assert alone.dropped() == pids
+
+
+@pytest.mark.parametrize("is_default_file", [False, True])
+def test_a_server_still_asks_its_host_after_a_typo_in_the_layout(alone, is_default_file):
+    site = alone.site
+    layout = site.folder / "cluster.yaml"
+    if is_default_file:
+        layout = site.write("zhit/layout.yaml", layout.read_text())
+        site.start("zhit", "worker", "--host", "alpha", "--pool", "maps", TO_SERVERS, "--server", "--", alone.server)
+    else:
+        alone.start("alpha", TO_SERVERS)
+    alone.call("pid")
+    good = site.write("good.yaml", layout.read_text())
+    layout.write_text(good.read_text() + "host: beta\n")
+    assert alone.call("ask_in_plain_text", '={"method":"drop_cache","args":["x"]}', layout=good)[0] == "0\n"
+    assert alone.dropped() == sorted(alone.servers("alpha"))
+    alone.broadcast("stats", code=2, layout=layout)
+
+
 @pytest.mark.needs("landlock")
 def test_a_sandbox_is_named_as_the_reason(alone):
     alone.site.start("zhit", "worker", "--host", "alpha", "--pool", "maps", TO_SERVERS, "--sandbox", "--server", "--", alone.server)
@@ -125,9 +179,11 @@ def test_a_host_that_the_layout_lacks_fails_only_calls_and_servers(cluster, both
         cluster.broadcast(*selection, "--call", "nothing", layout=None)
     assert json.loads(cluster.broadcast("--json", "--strict", "stats", layout=None)[0])["omitted"] == [omitted]
 
-    (cluster.site.folder / "cluster.yaml").unlink()
-    assert cluster.call("ask_in_plain_text", "=stats", layout=None)[0] == "3\n"
-    assert list(json.loads(cluster.call("try_to_clear", "=x", layout=None)[0])["failed"]) == ["beta"]
+    layout = cluster.site.folder / "cluster.yaml"
+    for spoil in (lambda: layout.write_text("hosts: {"), layout.unlink):
+        spoil()
+        assert cluster.call("ask_in_plain_text", "=stats", layout=None)[0] == "3\n"
+        assert list(json.loads(cluster.call("try_to_clear", "=x", layout=None)[0])["failed"]) == ["beta"]
 
 
 def test_a_host_that_is_down_may_have_the_pool_unless_it_is_skipped(cluster):
@@ -160,7 +216,7 @@ def test_another_user_is_not_advised_to_use_a_listener(cluster):
         (["restart", "nginx"], "quote a request of several words"),
         (["--call", "m", "word"], "write name=TEXT"),
         (["--call", "m", "body@-"], "name@/dev/stdin"),
-        (["--call", "m", "body@large"], "larger than 768 KiB"),
+        (["--call", "m", "body@large"], "larger than 768 KiB, so nothing ran"),
         (["--call", "m", "--stream"], "cannot be used with"),
     ],
 )
