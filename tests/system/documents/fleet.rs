@@ -1,5 +1,5 @@
-//! Follows "Restart a fleet" in `docs/broadcast.md`, with the faults that make people need it. The shell function comes
-//! from that page, and each worker really exits and is replaced.
+//! Follows `examples/fleet/README.md`, with the faults that make people need it. The shell function comes from that
+//! page, and each worker really exits and is replaced.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use support::host::{AMPLE, Ended, Host, NEVER, Process, eventually, signal, stop
 use super::{Block, blocks, output};
 use crate::{needs, prepared, release};
 
-const GUIDE: &str = include_str!("../../../docs/broadcast.md");
+const GUIDE: &str = include_str!("../../../examples/fleet/README.md");
 
 const THIS_RELEASE: &str = env!("CARGO_BIN_EXE_zhit");
 
@@ -69,8 +69,7 @@ pub(super) fn trials() -> Vec<Test> {
 }
 
 fn blocks_of_guide(kind: &str) -> impl Iterator<Item = Block> {
-    let all = blocks(GUIDE).into_iter();
-    all.filter(move |block| block.heading == "## Restart a fleet" && block.kind == kind)
+    blocks(GUIDE).into_iter().filter(move |block| block.kind == kind)
 }
 
 struct Fleet {
