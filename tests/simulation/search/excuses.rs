@@ -27,8 +27,8 @@ excuses! {
     WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
     NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
     WorkerUnnoticed: "failures.md",
-        "A client without `--wait` hears that the pool has no worker, and an outage or a stalled process hides the \
-         new one for the rest of its 5 s.";
+        "Without `--wait`, a client gives up on an empty pool after 5 s, and can miss a worker that starts during an \
+         outage or a stall.";
     BrokerSilent: "time-limits.md", "until no broker has confirmed its place for 15 s";
     Deadline: "time-limits.md", "`--timeout` | a request may take, including its upload and download";
     SlowRequest: "time-limits.md", "TCP callers also have [fixed limits]";
