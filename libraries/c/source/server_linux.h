@@ -104,6 +104,28 @@ static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service) {
     return zhit_await_connection_(service, service->system.deputy_set);
 }
 
+/* -std=c99 and -std=c11 hide this function and its struct, which begins with the handler. */
+extern int zhit_read_action_(int, const void *, zhit_signal_handler_ *) __asm__("sigaction");
+#define ZHIT_ACTION_WORDS_ 64 /* more than struct sigaction has in any C library */
+
+/** Returns the handler of SIGTERM, without changing it. */
+static inline zhit_signal_handler_ zhit_sigterm_handler_(void) {
+    zhit_signal_handler_ action[ZHIT_ACTION_WORDS_] = {SIG_DFL};
+    zhit_read_action_(SIGTERM, NULL, action);
+    return action[0];
+}
+
+static inline void zhit_check_teardown_(const zhit_server *server) {
+    zhit_signal_handler_ handler = zhit_sigterm_handler_();
+    int matters = server->teardown && server->teardown != free; /* the exit frees memory anyway */
+    if (matters && handler != SIG_DFL && handler != zhit_on_sigterm_) {
+        fputs("zhit: warning: `teardown` may never run, because this program or a library handles or ignores SIGTERM; "
+              "call signal(SIGTERM, SIG_DFL) between starting the library and serving, or, if `setup` starts it, save "
+              "the handler with sigaction and restore it afterwards\n",
+              stderr);
+    }
+}
+
 /** Creates what only lasting threads need. Returns 0 and sets errno on failure. */
 static inline int zhit_init_sets_(zhit_system_ *system, int listener) {
     return (system->queued = eventfd(0, EFD_CLOEXEC)) >= 0 && (system->idle_set = epoll_create1(EPOLL_CLOEXEC)) >= 0 &&

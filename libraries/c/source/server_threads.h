@@ -10,7 +10,10 @@
 /** How many milliseconds a lasting thread waits for the first frame. Most callers send it at once. */
 #define ZHIT_FIRST_FRAME_WITHIN_ 10
 
-/* Each platform defines the next three functions. */
+/* Each platform defines the next four functions. */
+
+/** Warns if the signal that stops the server would skip `teardown`. */
+static inline void zhit_check_teardown_(const zhit_server *server);
 
 /** Tells the waiting threads that `queue`, `ready` or `busy` has changed. The caller has the lock. */
 static inline void zhit_show_state_(zhit_service_ *service);
@@ -158,6 +161,9 @@ static inline int zhit_set_up_(zhit_service_ *service, void **context) {
         service->exit_code = 1;
     } else {
         service->ready++;
+        if (service->ready == (service->thread_limit ? service->thread_limit : 1)) { /* the last initial `setup` */
+            zhit_check_teardown_(&service->server);
+        }
         zhit_show_state_(service);
     }
     zhit_announce_change_(&service->system);

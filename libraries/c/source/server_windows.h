@@ -17,6 +17,10 @@ static inline zhit_hit *zhit_accept_(zhit_service_ *service) {
     return NULL;
 }
 
+static inline void zhit_check_teardown_(const zhit_server *server) {
+    (void)server; /* Windows cannot read a signal's handler without replacing it */
+}
+
 static inline void zhit_show_state_(zhit_service_ *service) {
     if (service->queue) {
         zhit_announce_change_(&service->system);

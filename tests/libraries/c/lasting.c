@@ -1,5 +1,5 @@
 /* A server that logs each step of its life. Arguments choose its functions, and a request is the name of a command.
-   Usage: lasting [setup] [teardown] [fail] [handle] [ignore] [crash] [tcp://HOST:PORT] */
+   Usage: lasting [setup] [teardown] [fail] [handle] [late] [ignore] [crash] [tcp://HOST:PORT] */
 #include "zhit.h"
 
 #include <signal.h>
@@ -49,6 +49,10 @@ static void WINAPI at_thread_end(void *value) {
 }
 #endif
 
+static void do_nothing(int number) {
+    (void)number;
+}
+
 static int setup(void *context, void **thread_context) {
     (void)context;
     own_number = __atomic_add_fetch(&threads, 1, __ATOMIC_SEQ_CST);
@@ -57,6 +61,9 @@ static int setup(void *context, void **thread_context) {
     FlsSetValue(FlsAlloc(at_thread_end), &threads);
 #endif
     if (own_number == 2) {
+        if (has("late")) {
+            signal(SIGTERM, do_nothing);
+        }
         wait_at("setup-gate");
     }
     *thread_context = &own_number;
@@ -125,10 +132,6 @@ static void call(void *state, zhit_hit *hit) {
 #endif
     }
     zhit_write(hit, reply, strlen(reply));
-}
-
-static void do_nothing(int number) {
-    (void)number;
 }
 
 int main(int count, char **words) {

@@ -191,6 +191,16 @@ def test_an_application_keeps_its_own_handling_of_sigterm(start, word):
     assert [server.page("stop"), server.page()] == ["0", "0"]
 
 
+@pytest.mark.parametrize(
+    ("words", "warnings"),
+    [("teardown handle", 1), ("teardown ignore", 1), ("setup teardown late", 1), ("setup teardown", 0), ("setup handle", 0)],
+)
+def test_a_server_warns_once_if_sigterm_would_skip_its_teardown(site, start, words, warnings):
+    server = start(*words.split(), slots=3)
+    server.page()
+    assert site.log(server.name).count("`teardown` may never run") == warnings
+
+
 def test_sigterm_ends_a_forked_child_but_not_its_server(start):
     server = start()
     assert [server.page("fork"), server.page()] == [str(int(signal.SIGTERM)), "0"]

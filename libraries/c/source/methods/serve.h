@@ -55,9 +55,7 @@ static inline int zhitm_on_setup_(void *context, void **thread_context) {
 
 static inline void zhitm_on_teardown_(void *thread_context) {
     zhitm_context_ *thread = (zhitm_context_ *)thread_context;
-    if (thread->service->user.teardown) {
-        thread->service->user.teardown(thread->own);
-    }
+    thread->service->user.teardown(thread->own);
     free(thread);
 }
 
@@ -131,7 +129,7 @@ static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
     server.broadcast = zhitm_on_broadcast_;
     if (service->user.setup || service->user.teardown) {
         server.setup = zhitm_on_setup_;
-        server.teardown = zhitm_on_teardown_;
+        server.teardown = service->user.teardown ? zhitm_on_teardown_ : free;
     }
     server.exit_after_lost_ms = service->user.exit_after_lost_ms;
     return zhit_serve(&server, address);
