@@ -7,8 +7,9 @@ import fixtures
 import pytest
 from support import LIBRARIES, ROOT, eventually
 
-EXAMPLES = [("counter", "c"), ("notes", "cpp")]
+EXAMPLES = [("counter", "c"), ("notes", "cpp"), pytest.param("database", "cpp", marks=pytest.mark.needs("/usr/include/sqlite3.h"))]
 HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+USINGS = "using System;\nusing System.Collections.Generic;\nusing System.Threading;\nusing System.Threading.Tasks;\n"
 
 
 @pytest.mark.parametrize("language", ["cpp", "csharp"])
@@ -26,6 +27,6 @@ def test_a_server_answers_the_dotnet_code_that_follows_it(site, name, language):
     compiles, _, serves = script.partition("\n")
     shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
     site.run("bash", "-euc", serves)
-    program = fixtures.dotnet_page("using System;\nusing System.Collections.Generic;\nusing System.Threading.Tasks;\n" + page)
+    program = fixtures.dotnet_page(USINGS + page)
     eventually("the socket exists", (site.folder / f"{name}.sock").exists)
-    assert site.run(*program) == page.rpartition("// ")[2].splitlines(keepends=True)[0]
+    assert site.run(*program) == "".join(re.findall(r"WriteLine.* // (.*\n)", page))

@@ -33,6 +33,10 @@ OWN_NAMES = """
 #include <complex.h>
 #include "zhit.hpp"
 int abi = sizeof I;
+using namespace zhit;
+struct Promise {};
+int then(Promise, std::function<void()>);
+int chained = then(Promise(), [] {});
 """
 TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
 WRONG = {
@@ -56,6 +60,32 @@ WRONG_METHODS = {
     'function("f(a)", [](std::string) { return A(); }, zhit::keep<0>)': "a stream or a copy ends with its call",
     'function("f(a)", [](std::istream &) { return A(); }, zhit::keep<0>)': "a stream or a copy ends with its call",
     'function("f(a)", [](const char *) { return 0; }, zhit::keep<0>)': "bind a method, or return the object",
+}
+C_LIBRARY = """
+struct db;
+int db_close(db *), db_format(db *, const char *, ...), db_open(db **), db_each(db *, int (*)(int));
+int db_read(db *, void *, int), db_bind(db *, const unsigned char *, int);
+char *db_name(db *);
+db *db_copy(db *), *db_main(db *);
+void db_reset(db *), db_free(int context, db *), check(int, db *);
+"""
+DB = 'type<db>("Db", db_close).'
+WRONG_FOR_C = {
+    DB + 'method("f(a)", db_format)': "takes varargs",
+    DB + 'method("f(a)", db_each)': "cannot pass a callback",
+    DB + 'method("f(a, b)", db_read)': "a void * has no type",
+    DB + 'method("f(a, b)", db_bind)': "takes a zhit::view, casts",
+    DB + 'method("f()", db_name)': "free it there",
+    DB + 'method("f()", db_copy)': "also name its close function",
+    DB + 'method("f()", db_main, zhit::closes, zhit::borrowed)': "would outlive the object",
+    DB + 'method("f()", zhit::then(db_close, check), zhit::closes)': "would get a freed object",
+    DB + 'method("f()", zhit::then(db_reset, check))': "if there is no result",
+    DB + 'method("f()", zhit::then([](auto *) { return 0; }, check))': "a lambda without auto",
+    DB + 'generator("f()", [](db *) { return std::vector<int>(); }, zhit::closes)': "a generator needs its object",
+    'function("f(a)", db_open)': "returns an out-parameter",
+    'function("f(a)", db_close, zhit::closes)': "zhit::closes needs a method",
+    'function("f()", [](const zhit::progress &) {})': "write zhit::progress &",
+    'type<db>("Db", db_free)': "a close function takes only a pointer",
 }
 
 
@@ -104,6 +134,11 @@ def test_each_unsafe_binding_gives_one_error_that_says_what_to_write(site):
 
 def test_overloads_and_an_impossible_keep_give_errors_that_say_what_to_write(site):
     errors, remedies = errors_in(site, "".join(map(PAIR.format, "ABCD")), WRONG_METHODS), WRONG_METHODS.values()
+    assert sorted(next((advice for advice in remedies if advice in error), error) for error in errors) == sorted(remedies)
+
+
+def test_each_idiom_of_c_that_cannot_be_bound_gives_one_error_that_says_what_to_write(site):
+    errors, remedies = errors_in(site, C_LIBRARY, WRONG_FOR_C), WRONG_FOR_C.values()
     assert sorted(next((advice for advice in remedies if advice in error), error) for error in errors) == sorted(remedies)
 
 

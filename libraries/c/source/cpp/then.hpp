@@ -1,0 +1,74 @@
+/* Checks or converts the result of a function, without repeating its parameters. */
+
+namespace zhit::detail {
+
+/** What zhit::then returns. `ReusesFirst` says that the first argument is still needed after the function has run. */
+template <class Lambda, bool ReusesFirst> struct chained : Lambda {
+    uintptr_t function_id;
+};
+
+template <class Lambda, bool ReusesFirst> uintptr_t id_of(const chained<Lambda, ReusesFirst> &chain) {
+    return chain.function_id;
+}
+
+template <class F> constexpr bool reuses_first = false;
+template <class Lambda> inline constexpr bool reuses_first<chained<Lambda, true>> = true;
+
+/** The chain's result. A reference might point to the temporary R, unless it names an object that R refers to. */
+template <class R, class Last>
+using chain_result =
+    std::conditional_t<(std::is_reference_v<R> || std::is_pointer_v<R>) && std::is_class_v<plain<Last>>, Last,
+                       plain<Last>>;
+
+template <class R, class First, class... P, class F, class After>
+auto chain_with_first(shape<R, First, P...>, F function, After after) {
+    using Last = std::invoke_result_t<const After &, R, First &>;
+    auto both = [function, after](First first, P... rest) -> chain_result<R, Last> {
+        return std::invoke(after, std::invoke(function, first, std::forward<P>(rest)...), first);
+    };
+    return chained<decltype(both), true>{both, detail::id_of(function)};
+}
+
+template <class Shape, class After> constexpr bool takes_first = false;
+template <class R, class First, class... P, class After>
+inline constexpr bool takes_first<shape<R, First, P...>, After> = std::is_invocable_v<const After &, R, First &>;
+
+template <class R, class... P, class F, class After> auto chain(shape<R, P...>, F function, After after) {
+    if constexpr (std::is_invocable_v<const After &, R>) {
+        auto both = [function, after](P... values) -> chain_result<R, std::invoke_result_t<const After &, R>> {
+            return std::invoke(after, std::invoke(function, std::forward<P>(values)...));
+        };
+        return chained<decltype(both), reuses_first<F>>{both, detail::id_of(function)};
+    } else if constexpr (takes_first<shape<R, P...>, After>) {
+        return detail::chain_with_first(shape<R, P...>(), function, after);
+    } else {
+        static_assert(never<After>, "zhit: the second function of zhit::then must take the result of the first, and "
+                                    "may also take its first argument; if there is no result, write a lambda");
+        return rejected();
+    }
+}
+
+/** A parameter for a function without a shape. The conversion lets the compiler name the remedy. */
+struct shapeless {
+    template <class F> shapeless(F) {
+        detail::passed_shape<void, F>();
+    }
+};
+
+} // namespace zhit::detail
+
+namespace zhit {
+
+/**
+ * Passes the result of `function` to `after`, and returns what that returns: zhit::then(sqlite3_reset, check). `after`
+ * can throw for a status code or null, or copy and free a string. If it has two parameters, it also gets the first
+ * argument of `function`, which is usually the handle.
+ */
+template <class F, class After, std::enable_if_t<detail::has_shape<F>, int> = 0> auto then(F function, After after) {
+    return detail::chain(detail::passed_shape<void, F>(), function, after);
+}
+
+/* This is the worst possible match, so an application's own `then` wins under `using namespace zhit`. */
+detail::rejected then(detail::shapeless, ...);
+
+} // namespace zhit
