@@ -30,7 +30,6 @@ if __name__ == "__main__":
     _judge()
 """
 
-
 class Script(NamedTuple):
     name: str
     source: str
@@ -45,9 +44,7 @@ class Script(NamedTuple):
         marks = [pytest.mark.needs(f"module {module}") for module in self.says("module").split()]
         return pytest.param(self, marks=marks, id=self.name.replace(" ", "_"))
 
-
 SCRIPTS = [Script(*part.split("\n", 1)) for part in Path(__file__).with_name("definitions.txt").read_text().split("\n=== ")[1:]]
-
 
 @pytest.mark.parametrize("script", [script.case() for script in SCRIPTS if script.exists_here()])
 def test_a_script_gives_the_result_of_the_reference(shared_site, script):
@@ -65,9 +62,8 @@ def test_a_script_gives_the_result_of_the_reference(shared_site, script):
     else:
         equal(copied, reference)
 
-
 def test_the_manual_lists_each_difference():
-    manual = (ROOT / "docs/python-reference.md").read_text()
-    table = manual.partition("### Differences from `ProcessPoolExecutor`")[2].partition("\n#")[0]
+    notes = (ROOT / "libraries/python/notes.md").read_text()
+    table = notes.partition("## Rare differences from `ProcessPoolExecutor`")[2].partition("\n#")[0]
     words = [script.says("needs import_script") or script.says("differs").partition(" | ")[2] for script in SCRIPTS]
     equal([each for each in words if each not in table], [])
