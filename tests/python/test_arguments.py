@@ -74,13 +74,16 @@ executor = zhit.Executor(1)
 futures = [executor.submit(print, "done") for _ in range(3)]
 """
 
+
 @pytest.fixture
 def warnings(capsys, monkeypatch):
     monkeypatch.setattr(_warning, "_printed", {})
     return lambda: capsys.readouterr().err
 
+
 def names_in(text):
     return set(re.findall(r"\w+", text)) & VALUES.keys()
+
 
 @pytest.mark.parametrize("row", LEFT_OUT)
 def test_each_mode_warns_and_refuses_as_the_notes_say(here, monkeypatch, warnings, row):
@@ -96,9 +99,11 @@ def test_each_mode_warns_and_refuses_as_the_notes_say(here, monkeypatch, warning
         named = re.findall("ignores (.*?), (?:because|and encrypts)", warnings())
     equal(names_in(" ".join(named)), names_in(listed[3]))
 
+
 def refusal_of_program(site, duration):
     command = [site.env["ZHIT"], "serve", f"--timeout={duration}", "--processes=none"]
     return re.search("--timeout|--processes", subprocess.run(command, check=False, capture_output=True, text=True).stderr)[0]
+
 
 def test_durations_are_those_of_the_program(site):
     """The program takes at most 365 days, so the rest of this time shows how it has read a duration."""
@@ -113,9 +118,11 @@ def test_durations_are_those_of_the_program(site):
         with raises(ValueError, "cannot use timeout="):
             serve_flags.seconds("timeout", duration)
 
+
 def test_another_unit_counts_by_its_first_letters_and_warns(warnings):
     equal([serve_flags.seconds("timeout", each) for each in ("500msecs", "2mn")], [0.5, 120])
     assert "timeout='2mn' counts as 120 s" in warnings()
+
 
 def test_a_builtin_type_in_handles_gets_a_warning(warnings):
     class Options(dict):
@@ -133,12 +140,14 @@ def test_a_builtin_type_in_handles_gets_a_warning(warnings):
     zhit.Pool(Options, handles=[Options, object], in_process=True)
     equal(warnings(), "")
 
+
 @pytest.mark.parametrize(("words", "cause"), [(["profiler.py"], "inside of"), (["-"], "no source"), (["script.py"], "")])
 def test_import_script_warns_if_it_cannot_reach_the_script(site, words, cause):
     site.write("profiler.py", "exec(open('script.py').read(), {'__name__': '__main__', '__file__': 'script.py'})")
     with site.write("script.py", "import zhit\nzhit.Executor(1, import_script=True)").open() as script:
         site.run(sys.executable, *words, stdin=script)
     equal([cause in line for line in site.log("run").splitlines()], [True] * bool(cause))
+
 
 def tracking(executor):
     def submit(*job, original=executor.submit):
@@ -147,6 +156,7 @@ def tracking(executor):
 
     executor.submit, executor.futures = submit, []
     return executor
+
 
 def test_map_uses_a_replaced_submit_as_the_standard_library_does(here):
     def outcome(executor):
@@ -164,12 +174,14 @@ def test_map_uses_a_replaced_submit_as_the_standard_library_does(here):
         unread = executor.map(abs, range(7), buffersize=1, chunksize=2)
     equal(list(unread), list(range(7)))
 
+
 def test_map_warns_of_an_assigned_submit_that_changes_a_job(here, warnings):
     with zhit.Executor(1) as executor:
         executor.submit = lambda fn, *args, original=executor.submit: original(lambda: -fn(*args))
         equal(list(executor.map(abs, [-1, -2])), [1, 2])
         assert "write concurrent.futures.Executor.map(executor, ...)" in warnings()
         equal(list(concurrent.futures.Executor.map(executor, abs, [-1, -2])), [-1, -2])
+
 
 def test_map_warns_of_the_submit_of_a_pool_or_subclass(here, warnings):
     class Named(zhit.Executor):
@@ -183,10 +195,12 @@ def test_map_warns_of_the_submit_of_a_pool_or_subclass(here, warnings):
         equal(list(executor.map(abs, [-1])), [1])
     assert "does not call the submit of Named" in warnings()
 
+
 @both
 def test_a_failed_start_needs_no_pickle(site):
     site.write("lib.py", FAILS)
     equal(site.run(sys.executable, "-c", UNPICKLES).split(), ["True", "unpickles", "True"])
+
 
 def test_an_old_ctrl_c_at_the_prompt_cancels_no_job(site):
     # Newer Pythons end with SIGINT after such a Ctrl-C, even without zhit. Older ones forget it at the next statement.
@@ -195,11 +209,13 @@ def test_an_old_ctrl_c_at_the_prompt_cancels_no_job(site):
     with site.write("typed", AT_THE_PROMPT).open() as typed:
         equal(site.run(sys.executable, "-qi", stdin=typed, code=plain.returncode).split(), ["done"] * 3)
 
+
 def test_a_long_expression_fails_no_executor(site):
     site.run(
         sys.executable, site.write("script.py", f"import zhit\nA = {'+'.join('1' * 1200)}\nif __name__ == '__main__': zhit.Executor()")
     )
     equal(site.log("run"), "")
+
 
 @pytest.mark.modes("program", "python39", "python314")
 def test_a_server_imports_a_script_with_a_long_expression(site):
@@ -208,9 +224,11 @@ def test_a_server_imports_a_script_with_a_long_expression(site):
     source += "if __name__ == '__main__': print(*zhit.Executor(1, import_script=True).submit(job).result())"
     equal(site.run(sys.executable, site.write("script.py", source)).split(), ["5000", "1000"])
 
+
 def test_a_broken_stderr_fails_no_warning():
     with contextlib.redirect_stderr(object()):
         zhit.Pool(dict, handles=[bytes], in_process=True)
+
 
 @pytest.mark.parametrize(
     ("source", "is_blamed"),

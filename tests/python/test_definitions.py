@@ -30,6 +30,7 @@ if __name__ == "__main__":
     _judge()
 """
 
+
 class Script(NamedTuple):
     name: str
     source: str
@@ -44,7 +45,9 @@ class Script(NamedTuple):
         marks = [pytest.mark.needs(f"module {module}") for module in self.says("module").split()]
         return pytest.param(self, marks=marks, id=self.name.replace(" ", "_"))
 
+
 SCRIPTS = [Script(*part.split("\n", 1)) for part in Path(__file__).with_name("definitions.txt").read_text().split("\n=== ")[1:]]
+
 
 @pytest.mark.parametrize("script", [script.case() for script in SCRIPTS if script.exists_here()])
 def test_a_script_gives_the_result_of_the_reference(shared_site, script):
@@ -61,6 +64,7 @@ def test_a_script_gives_the_result_of_the_reference(shared_site, script):
         assert copied == result != reference
     else:
         equal(copied, reference)
+
 
 def test_the_manual_lists_each_difference():
     notes = (ROOT / "libraries/python/notes.md").read_text()

@@ -27,12 +27,14 @@ class Prices:
 
 ADVICE = "cannot stop at a breakpoint: .* in_process=True"
 
+
 @pytest.fixture
 def prices(here, monkeypatch):
     monkeypatch.delenv("PYTHONBREAKPOINT", raising=False)
     here.write("debugged_prices.py", PRICES)
     importlib.invalidate_caches()
     return "debugged_prices:Prices"
+
 
 @pytest.mark.modes("program", "children", "python39", "python314")
 def test_a_breakpoint_names_in_process(prices):
@@ -48,6 +50,7 @@ def test_a_breakpoint_names_in_process(prices):
         (error,) = pool.ask_all("inspect").failed.values()
         assert re.match(ADVICE, str(error))
 
+
 @pytest.mark.modes("program", "python314")
 def test_a_breakpoint_in_setup_or_in_a_job_names_in_process(prices):
     with pytest.raises(Exception, match=ADVICE), zhit.Pool(prices, wait=60, setup_args=(True,)) as pool:
@@ -55,15 +58,18 @@ def test_a_breakpoint_in_setup_or_in_a_job_names_in_process(prices):
     with zhit.Executor(1) as executor, pytest.raises(RuntimeError, match=ADVICE):
         executor.submit(exec, "breakpoint(); pass", {}).result()
 
+
 def test_quitting_a_debugger_with_its_own_input_gives_no_advice(prices):
     remote = "import io; pdb.Pdb(stdin=io.StringIO('quit'), stdout=io.StringIO()).set_trace()\npass"
     with zhit.Pool(prices, wait=60) as pool, pytest.raises(bdb.BdbQuit):
         pool.call("run", remote)
 
+
 def test_a_disabled_breakpoint_does_nothing(prices, monkeypatch):
     monkeypatch.setenv("PYTHONBREAKPOINT", "0")
     with zhit.Pool(prices, wait=60) as pool:
         equal(pool.call("run", "breakpoint()"), 42)
+
 
 COVERED = """
 class Prices:
@@ -75,6 +81,7 @@ COVERED_TEST = """
 def test_double(pool):
     assert pool.call("double", 21) == 42
 """
+
 
 @pytest.mark.parametrize("arguments", ["", ", preload=True"])
 def test_the_manuals_advice_on_coverage_counts_the_lines_of_servers(site, arguments):

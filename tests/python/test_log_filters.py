@@ -120,15 +120,18 @@ class Lib:
         return names.get("result")
 """
 
+
 @pytest.fixture(scope="module")
 def lib(shared_here):
     shared_here.write("filters.py", SOURCE)
     return importlib.import_module("filters")
 
+
 @pytest.fixture(scope="module")
 def page(lib):
     with zhit.Pool(lib.Lib, logging=True, timeout=PATIENCE) as pool, pool.open() as page:
         yield page
+
 
 @pytest.fixture
 def logged(lib, page, request):
@@ -139,6 +142,7 @@ def logged(lib, page, request):
         return lines, page.run(f"log = prepare({request.node.name!r}, {names})\n{code}")
 
     return run
+
 
 @pytest.mark.modes("program", "children", "python39", "python314")
 def test_a_pool_logs_the_same_lines(lib, page):
@@ -159,6 +163,7 @@ def test_a_pool_logs_the_same_lines(lib, page):
         logging.getLogger(top).handlers.clear()
         logging.getLogger(f"{top}.part").filters.clear()
 
+
 @pytest.mark.parametrize(
     "call",
     [
@@ -177,9 +182,11 @@ def test_odd_arguments_hide_their_secret(lib, logged, call):
     [line], _ = logged(f"log.warning({call})", "in_place" if "self" in call else "rebuild")
     assert lib.SECRET not in line and len(line) < 70_000, line[:200]
 
+
 def test_a_message_that_fits_is_whole(logged):
     lines, texts = logged("cycle = [1]; cycle += [cycle]; result = [[7] * 21_000, cycle]\nfor each in result: log.warning('%s', each)")
     equal(lines, [f"WARNING {each}" for each in texts])
+
 
 def test_a_subclass_shows_the_change_of_a_filter(lib, page):
     records = []
@@ -194,15 +201,18 @@ def test_a_subclass_shows_the_change_of_a_filter(lib, page):
     equal([record.getMessage() for record in records], ["{'password': '***', 'box': Box(size=1)}"])
     logger.filters.clear()
 
+
 def test_a_filter_of_the_page_changes_no_value_of_the_class(lib, logged):
     code = "audit = Audit(log); log.warning('%s', form := {'password': SECRET}); result = form, audit.lines"
     lines, (form, audit) = logged(code, "in_place")
     equal((lines, audit, form), (["WARNING {'password': '---'}"], lines, {"password": lib.SECRET}))
 
+
 def test_the_report_of_a_wrong_format_hides_the_secret(lib, logged):
     code = "import contextlib, io\nwith contextlib.redirect_stderr(io.StringIO()) as text: log.warning('%d', {'password': SECRET})"
     _, report = logged(code + "\nresult = text.getvalue()", "rebuild")
     assert "Arguments: {'password': '***'}" in report and lib.SECRET not in report, report
+
 
 @pytest.mark.parametrize(
     ("call", "count"), [("'%s', ['x' * 60_000]", 200), ("'%.9r', b'\\xff' * 60_000", 60), ("'%.9s', 'x' * 70_000", 300)]
@@ -211,10 +221,12 @@ def test_shapes_take_no_room_from_messages(logged, call, count):
     lines, _ = logged(f"for _ in range({count}): log.warning({call})")
     equal((len(lines), len(set(lines))), (count, 1))
 
+
 def test_shapes_have_a_limit(logged, caplog):
     logged("import zhit._wire.notes as notes; notes.SHAPED_BYTES >>= 16")
     lines, _ = logged("import zhit._wire.notes as notes; notes.SHAPED_BYTES <<= 16\nfor _ in range(3): log.warning('%s', ['x' * 1000])")
     equal((len(lines), "(SHAPED_BYTES)" in caplog.text), (1, True))
+
 
 def test_filters_edit_the_text_and_the_arguments_in_any_order(lib, page):
     def prefix(record):
@@ -241,11 +253,13 @@ def test_filters_edit_the_text_and_the_arguments_in_any_order(lib, page):
     equal(lines, ["WARNING 5% {'user': '%s', 'password': '***'}", "WARNING only %s", "WARNING {'user': '%s', 'password': '###'}"])
     logger.filters.clear()
 
+
 def test_a_filter_of_a_handler_hides_a_secret(lib, page):
     handler = lib.Lines(lib.prepare("of_handler", []))
     handler.addFilter(lib.rebuild)
     page.run("logging.getLogger('of_handler.part').warning('%s', {'password': 'other'})")
     equal(handler.lines, ["WARNING {'password': '***'}"])
+
 
 def test_an_older_page_gets_the_text(logged, monkeypatch):
     def ask_as_before(self, observer, message, *more, ask=observers.Observed.__init__):
@@ -256,9 +270,11 @@ def test_an_older_page_gets_the_text(logged, monkeypatch):
     lines, _ = logged("log.warning('%s', [SECRET]); log.warning('%s', SECRET)", "rebuild")
     equal(lines, ["WARNING ['hunter2']", "WARNING ***"])
 
+
 def test_a_large_subclass_keeps_a_text_that_hides_its_items(logged):
     lines, _ = logged("log.warning('%s', type('Config', (dict,), {'__repr__': lambda _: '<Config>'})(key=SECRET, file='x' * 70_000))")
     equal(lines, ["WARNING <Config>"])
+
 
 @pytest.mark.parametrize(
     ("user", "password", "items"),
@@ -277,11 +293,13 @@ def test_a_filter_reveals_no_password_of_a_url(logged, user, password, items):
     lines, _ = logged(code + "log.warning('%s', url)", "in_place")
     equal(lines, [f"WARNING mysql://{user}:***@db:5432/passports"])
 
+
 def test_a_filter_sees_the_items_of_a_query_dict(logged):
     pytest.importorskip("django")
     code = "import django.conf, django.http; django.conf.settings.configure()\n"
     lines, _ = logged(code + "log.warning('%s', django.http.QueryDict('user=ann&note=a%0Ab&password=x&tag=1&tag=2'))", "rebuild")
     equal(lines, ["WARNING {'user': 'ann', 'note': 'a\\nb', 'password': '***', 'tag': '2'}"])
+
 
 @pytest.mark.parametrize(
     ("call", "line"),
@@ -301,6 +319,7 @@ def test_a_filter_sees_the_values_that_a_text_shows(logged, call, line):
     lines, _ = logged(f"log.warning({call})", "rebuild")
     equal(lines, ["WARNING " + line.replace("H", "'[hidden]'")])
 
+
 def test_a_filter_sees_the_value_of_an_enum(lib, page):
     lines = lib.Lines(logger := lib.prepare("enums", [])).lines
     logger.addFilter(lambda record: record.args != ("ping",))
@@ -309,9 +328,11 @@ def test_a_filter_sees_the_value_of_an_enum(lib, page):
     logger.filters.clear()
     equal(lines, ["WARNING State.PAID"])
 
+
 def test_a_filter_sees_the_end_of_a_long_ordered_dict(logged):
     [line], _ = logged("log.warning('%s', collections.OrderedDict.fromkeys(range(6000), 'x'))", "rebuild")
     assert line.endswith("5999: 'x'}") and "[hidden]" not in line, line[-200:]
+
 
 @pytest.mark.parametrize("read", [str, lambda msg: msg], ids=["str", "plain"])
 def test_a_filter_fills_in_the_arguments_itself(lib, page, capsys, read):
@@ -325,6 +346,7 @@ def test_a_filter_fills_in_the_arguments_itself(lib, page, capsys, read):
     page.run("logging.getLogger('fills.part').warning('%s at 5%% of %s', Box(1), {'password': SECRET})")
     equal((lines, capsys.readouterr().err), (["WARNING Box(size=1) at 5% of {'password': '***'}"], ""))
     logger.filters.clear()
+
 
 def test_a_queue_listener_reads_a_record_while_the_call_ends(lib, page):
     is_reading, has_ended, lines = threading.Event(), threading.Event(), []
@@ -354,6 +376,7 @@ def test_a_queue_listener_reads_a_record_while_the_call_ends(lib, page):
         has_ended.set()
         listener.stop()
     equal(lines, [(None, "got Box(size=1)")])
+
 
 def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):
     lines = lib.Lines(logger := lib.prepare("objects", [])).lines
