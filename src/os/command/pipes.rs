@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
@@ -20,6 +20,11 @@ pub(super) fn pipe_at(pid: u32, fd: u8) -> Option<Pipe> {
     let link = format!("/proc/{pid}/fd/{fd}");
     let is_pipe = fs::metadata(&link).ok()?.file_type().is_fifo();
     if is_pipe { fs::read_link(link).ok() } else { None }
+}
+
+/// Whether this pipe is a file, as mkfifo(1) creates. `/proc` calls the others `pipe:[INODE]`.
+pub(super) fn is_named(pipe: &Path) -> bool {
+    pipe.is_absolute()
 }
 
 /// The names of everything that a process has opened for writing, including its pipes.

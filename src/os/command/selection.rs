@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::pipes::{Pipe, outputs_of, pipe_at};
+use super::pipes::{Pipe, is_named, outputs_of, pipe_at};
 use super::program::{Program, ignores_hangup};
 use crate::os::Stat;
 use crate::os::family::{outlives_handler, started_by};
@@ -11,7 +11,7 @@ use crate::os::family::{outlives_handler, started_by};
 pub(super) struct Selection {
     /// If so, all its descendants inherit that, and ignoring SIGHUP says nothing about them.
     command_ignores_hangup: bool,
-    /// The command's stdout and stderr.
+    /// The pipes that carry the command's own output, as opposed to data for a loader.
     command_outputs: BTreeSet<Pipe>,
     /// The other pipes that the command or a chosen process writes to. Stopping the writer cuts them short.
     cut: BTreeSet<Pipe>,
@@ -19,7 +19,10 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn of(command: u32) -> Self {
-        let command_outputs = [1, 2].into_iter().filter_map(|fd| pipe_at(command, fd)).collect();
+        // A shell redirects its own stdout while it runs a loop such as `for ...; done >rows`. A named pipe therefore
+        // counts only if it receives stderr, as a log does.
+        let stdout = pipe_at(command, 1).filter(|pipe| !is_named(pipe));
+        let command_outputs = stdout.into_iter().chain(pipe_at(command, 2)).collect();
         Self {
             command_ignores_hangup: ignores_hangup(command),
             cut: &outputs_of(command) - &command_outputs,

@@ -184,6 +184,24 @@ fn a_loader_under_timeout_is_stopped_with_its_writer() {
     }
 }
 
+/// During this loop, the named pipe is the shell's own stdout.
+const LOOP_INTO_NAMED_PIPE: &str = "for row in 1 2; do echo $row; sleep 1000; done >$ROOM/rows";
+
+#[test]
+fn a_loader_behind_a_named_pipe_is_stopped_with_the_loop_that_feeds_it() {
+    for wrapper in ["", "timeout 1000"] {
+        let script = format!("mkfifo $ROOM/rows; {wrapper} sh $ROOM/load <$ROOM/rows & {LOOP_INTO_NAMED_PIPE}");
+        assert!(!commits(&script, ""), "{script}");
+    }
+}
+
+/// The reference states this limit, which lets a logger write the last lines.
+#[test]
+fn the_reader_of_a_named_pipe_that_also_gets_stderr_sees_the_end_of_its_input() {
+    let script = format!("mkfifo $ROOM/rows; sh $ROOM/load <$ROOM/rows & {LOOP_INTO_NAMED_PIPE} 2>&1");
+    assert!(commits(&script, ""));
+}
+
 /// Loses the Hit of a script once it has created `started`, and then creates `go`. Returns what `output` contains in
 /// the end.
 fn output_after_loss(script: &str) -> String {
