@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use zhit_core::permissions::Principal;
+use zhit_core::permissions::{Access, Principal};
 use zhit_core::protocol::{SocketFraming, Timing};
 use zhit_core::session::Config;
 
@@ -56,6 +56,8 @@ pub struct ListenOptions {
     pub insecure: bool,
     /// The TCP clients and their permissions. `None` admits anyone with a valid certificate.
     pub guests: Option<Vec<Principal>>,
+    /// The public keys that the layout lists under `hosts` and `access`.
+    pub listed_keys: Access,
     /// The command to run while the socket exists, or empty for none.
     pub command: Vec<OsString>,
     /// Permissions of the socket's file, as for chmod(1).

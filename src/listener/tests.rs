@@ -60,6 +60,7 @@ fn options(path: PathBuf) -> ListenOptions {
         tls: None,
         insecure: false,
         guests: None,
+        listed_keys: zhit_core::permissions::Access::new(),
         command: Vec::new(),
         mode: 0o600,
         group: None,

@@ -142,6 +142,7 @@ impl ListenerArgs {
             },
             others,
             guests: place.layout.is_some().then(|| layout.guests().collect()),
+            listed_keys: layout.principals(),
             place,
             address,
             tls: tls.map(|[certificate, key, clients]| TlsFiles {

@@ -173,6 +173,73 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
 }
 
 #[test(wide("real time"))]
+fn a_hosts_listener_keeps_its_key_until_the_layout_lists_the_new_one_but_still_revokes_guests() {
+    let [mut alpha, mut beta, web] = ["alpha", "beta", "web"].map(Machine::new);
+    let at = addresses(&["alpha", "beta", "tls"]);
+    let hosts = [alpha.entry("alpha", &at[0]), beta.entry("beta", &at[1])].concat();
+    let without_guest = format!("{HEAD}{hosts}{POOLS}");
+    let access = format!("access: {{web: {{key: {}, pools: [far]}}}}\n", web.key);
+    alpha.receive(&without_guest);
+    beta.receive(&format!("{without_guest}{access}"));
+    alpha.host.start_worker(&["--pool", "far"]);
+    beta.host.start_worker(&[]);
+    alpha.sh(&format!("zhit ping --wait-ready {LONG} --workers 2")).code(0);
+    let tls = Tls::new(&beta.host.room()).unwrap();
+    let mut listeners = [
+        listen(&beta, "far.sock --pool far"),
+        listen(&beta, &format!("{} --pool far {}", at[2], tls.listener_flags.join(" "))),
+    ];
+    beta.host.wait_for("the listeners", |pong| {
+        pong.state.as_ref().unwrap().listeners.len() == 2
+    });
+    assert!(is_echoed_over_tls(&tls, &at[2]));
+
+    let new = beta.sh("zhit keygen --out new").code(0).text().trim_end().to_owned();
+    fs::rename(beta.host.room().join("new"), beta.key_file()).unwrap();
+    beta.receive(&without_guest);
+    let reload = format!("zhit reload --all --layout-only --json --wait {LONG}");
+    for _ in 0..2 {
+        let report = alpha.sh(&reload).text();
+        assert_eq!(report.matches("keeps its old key").count(), 2, "{report}");
+        assert_eq!(text(connect(&beta, "far.sock").ask(b"x")), "x");
+        assert!(!is_echoed_over_tls(&tls, &at[2]));
+    }
+
+    let both = without_guest.replace(&beta.key, &format!("[{new}, {}]", beta.key));
+    alpha.receive(&both);
+    beta.receive(&both);
+    let report = alpha.sh(&reload).code(0).text();
+    assert!(!report.contains("keeps its old key"), "{report}");
+    listeners[0].wait_for_stderr(&format!("key is now {new}"));
+    assert_eq!(text(connect(&beta, "far.sock").ask(b"x")), "x");
+    for listener in listeners {
+        listener.end_by(Signal::TERM).code(0);
+    }
+    alpha.host.stop();
+    beta.host.stop();
+}
+
+/// The guest has a worker of its own, so its broker passes on a local reload.
+#[test(wide("real time"))]
+fn a_guests_listener_adopts_a_key_that_its_layout_does_not_list() {
+    let [alpha, mut web] = ["alpha", "web"].map(Machine::new);
+    let hosts = alpha.entry("alpha", &addresses(&["alpha"])[0]);
+    web.receive(&format!("{HEAD}{hosts}{POOLS}"));
+    web.host.start_worker(&[]);
+    web.host.wait_for_slots(8);
+    let mut listener = listen(&web, "web.sock");
+    web.host.wait_for("the listener", |pong| {
+        !pong.state.as_ref().unwrap().listeners.is_empty()
+    });
+    let new = web.sh("zhit keygen --out new").code(0).text().trim_end().to_owned();
+    fs::rename(web.host.room().join("new"), web.key_file()).unwrap();
+    web.sh(&format!("zhit reload --layout-only --wait {LONG}")).code(0);
+    listener.wait_for_stderr(&format!("key is now {new}"));
+    listener.end_by(Signal::TERM).code(0);
+    web.host.stop();
+}
+
+#[test(wide("real time"))]
 fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_no_broken_file() {
     let [mut alpha, mut beta, mut next_beta, web] = ["alpha", "beta", "beta", "web"].map(Machine::new);
     let at = addresses(&["alpha", "beta", "next"]);
