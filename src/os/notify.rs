@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tracing::warn;
 
@@ -27,6 +28,14 @@ static POSTPONED: Mutex<Option<bool>> = Mutex::new(None);
 /// Holds back the report of [`ready`], for a process that has a second condition.
 pub fn postpone() {
     *sync::lock(&POSTPONED) = Some(false);
+}
+
+/// While the report is held back, asks the service manager to wait at least this long from now, even if that exceeds
+/// `TimeoutStartSec`. A longer timeout stays in force.
+pub fn extend_start(time: Duration) {
+    if sync::lock(&POSTPONED).is_some() {
+        notify(format!("EXTEND_TIMEOUT_USEC={}\n", time.as_micros()).as_bytes());
+    }
 }
 
 /// The second condition holds: sends the report that was held back, if any. Repeated calls do nothing.

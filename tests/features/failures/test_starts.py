@@ -157,10 +157,18 @@ def packaged_worker(site: Site, *words: Word) -> subprocess.Popen[bytes]:
     return site.start(*command.split(), *words, log="worker")
 
 
+def requested_seconds(manager: socket.socket) -> float:
+    """Receives the worker's request for a longer start."""
+    name, _, microseconds = manager.recv(99).partition(b"=")
+    assert name == b"EXTEND_TIMEOUT_USEC"
+    return int(microseconds) / 1e6
+
+
 def test_the_packaged_worker_is_ready_once_its_server_works(site: Site, manager: socket.socket) -> None:
     os.mkfifo(site.folder / "gate")
     # At this patience, zhit reports the server as stalled after a moment. That is no failed start.
     packaged_worker(site, "--patience", "100ms", "--interval", "50ms", "--server", "--", "sh", "-c", 'cat gate; exec "$0"', server())
+    assert requested_seconds(manager) > 60
     eventually("the server has stalled", lambda: '"server":"failed"' in site.run("zhit", "ping", "--format", "json", code=None))
     manager.setblocking(False)
     with raises(BlockingIOError):
@@ -175,13 +183,20 @@ def test_the_packaged_worker_is_ready_once_its_server_works(site: Site, manager:
 )
 def test_the_packaged_worker_does_not_wait_for_a_server_that_will_not_come(site: Site, manager: socket.socket, handler: str) -> None:
     worker = packaged_worker(site, *handler.split())
+    requested_seconds(manager)
     assert manager.recv(99) == b"READY=1\n"
     assert worker.poll() is None
 
 
 def test_a_worker_waits_for_its_server_only_as_long_as_it_is_told(site: Site, manager: socket.socket) -> None:
     site.start("zhit", "worker", "--wait-for-server", "100ms", "--server", "--", "sleep", "1000", log="worker")
+    requested_seconds(manager)
     assert manager.recv(99) == b"READY=1\n"
+
+
+def test_a_worker_asks_systemd_for_the_whole_wait_and_no_endless_one(site: Site, manager: socket.socket) -> None:
+    site.start("zhit", "worker", "--wait-for-server", "2h", "--server", "--", "sleep", "1000", log="worker")
+    assert 7200 < requested_seconds(manager) < 7300
 
 
 def test_without_the_option_a_worker_is_ready_before_its_server(site: Site, manager: socket.socket) -> None:
