@@ -89,7 +89,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .key(Key::Nowhere)
             .help("Tell systemd that the worker is ready only once its server works, or after this time")
             .details(
-                "The worker is also ready once the server's first start has failed, and at once if it starts no server. Keep TIME below \
+                "The worker is also ready once the server's first start has failed, and at once if it starts no server. TIME may exceed \
                  TimeoutStartSec.",
             ),
     ]
