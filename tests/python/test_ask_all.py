@@ -62,6 +62,12 @@ def test_a_named_pool_may_answer_with_pickles(site):
     equal(user("[repr(*answers.results.values()), answers.failed]"), ["range(0, 3)", {}])
 
 
+def test_a_named_pool_may_answer_with_more_digits_than_python_parses(site):
+    user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
+    site.worker("--pool", "probes", *SERVER)
+    equal(user("[value == 10**5000 for value in pool.ask_all('ask', '10**5000').results.values()]"), [True])
+
+
 def test_a_binary_without_the_flag_for_calls_still_asks(site):
     old = site.write(
         "old", '#!/bin/sh\ncase "$*" in *--encoded-call*) echo "unexpected --encoded-call" >&2; exit 2; esac\nexec zhit "$@"\n'
