@@ -116,7 +116,8 @@ fn a_guest_without_a_key_is_admitted_by_listeners_but_by_no_broker() {
     for insecure in [false, true] {
         let text = format!("cluster: a\ninsecure: {insecure}\naccess: {{web1: {{pools: [render]}}}}");
         let layout = parse("layout", &text, None).unwrap();
-        assert_eq!(Vec::from_iter(layout.guests().map(|guest| guest.name)), ["web1"]);
+        let names: Vec<_> = layout.guests().map(|guest| guest.name).collect();
+        assert_eq!(names, ["web1"]);
         assert!(layout.principals().is_empty());
     }
 }
@@ -124,11 +125,13 @@ fn a_guest_without_a_key_is_admitted_by_listeners_but_by_no_broker() {
 #[test(wide("CPU time"))]
 fn the_number_of_guests_without_a_key_is_limited() {
     let read = |count: usize| {
-        let guests = Vec::from_iter((0..count).map(|number| format!("  web{number}: {{pools: [a]}}\n")));
+        let guests: Vec<_> = (0..count)
+            .map(|number| format!("  web{number}: {{pools: [a]}}\n"))
+            .collect();
         parse("layout", &format!("cluster: a\naccess:\n{}", guests.concat()), None)
     };
     read(4000).unwrap();
-    let error = read(4001).unwrap_err().to_string();
+    let error = read(4001).unwrap_err();
     assert!(error.contains("at most 4000 guests without a key"), "{error}");
 }
 
