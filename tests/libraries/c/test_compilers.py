@@ -37,6 +37,8 @@ using namespace zhit;
 struct Promise {};
 int then(Promise, std::function<void()>);
 int chained = then(Promise(), [] {});
+template <class F, class G> int then(F first, G second) { return second(first()); }
+int composed = then([] { return 1; }, [](int number) { return number; });
 """
 TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
 WRONG = {
