@@ -352,8 +352,8 @@ def values_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iter
         return [title, *cells(times, ("zhit", values.SOCKET)), ratio]
 
     yield paragraph(
-        "A C++ server takes and returns a `std::vector`. The plain Unix socket echoes as many bytes, and knows no types. The server "
-        "widens `uint16_t` to 32 bits. [values/README.md](values/README.md) compares the other containers of each language."
+        "A C++ server takes and returns a `std::vector`. The plain Unix socket echoes as many bytes, and knows no types. "
+        "[values/README.md](values/README.md) compares the other containers of each language."
     )
     yield table(("zhit", values.SOCKET, f"zhit / {values.SOCKET}"), (line(title, times) for title, times in rows.items()))
 
