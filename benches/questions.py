@@ -62,7 +62,7 @@ def over_tls(callers: int, language: str, assumed: tuple[float, float] = ANY) ->
 NATIVE = Question(
     Task.NATIVE,
     unit="local web request from Python to C++",
-    gist="about as fast as Ice and faster than gRPC on one machine; over TLS, Python is much slower than Ice",
+    gist="about as fast as Ice and faster than gRPC on one machine; over TLS, slower than Ice from Java and much slower from Python",
     setup=(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
         "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice, Java's gRPC client and the TLS rows use loopback "
@@ -78,8 +78,8 @@ NATIVE = Question(
         from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
         Row(f"echo of {LARGE}, from .NET", values.title("byte[]", SIZES)),
-        over_tls(1, rpc.JAVA),
-        over_tls(rpc.PAGES, rpc.JAVA),
+        over_tls(1, rpc.JAVA, SLOWER),
+        over_tls(rpc.PAGES, rpc.JAVA, SLOWER),
         over_tls(1, rpc.PYTHON, MUCH_SLOWER),
         over_tls(rpc.PAGES, rpc.PYTHON, MUCH_SLOWER),
         over_tls(1, rpc.DOTNET),
@@ -90,7 +90,8 @@ NATIVE = Question(
     ),
     verdict=(
         "Reserving a thread costs zhit a little for each web request, and it earns that back on the calls, except that Python callers lose to Ice "
-        "when many threads call at once. Over TLS, Java and .NET keep their connections, but Python pays for a handshake in every web "
+        "when many threads call at once. Over TLS, Java and .NET keep their connections, but the listener relays every call. Python also "
+        "pays for a handshake in every web "
         "request. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
         "you only need to spread many short connections over servers that manage themselves."
