@@ -93,7 +93,7 @@ def test_mypy_refuses_exactly_the_wrong_lines(site):
 
 def test_a_clone_without_symbolic_links_gives_the_same_wheel(site, wheel):
     clone = site.folder / "clone"
-    for folder in ("python/zhit", "libraries/python", "packaging"):
+    for folder in ("python/zhit", "libraries/python"):
         shutil.copytree(ROOT / folder, clone / folder, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     for path in [*ROOT.glob("*.toml"), *ROOT.glob("LICENSE-*"), ROOT / "README.md"]:
         shutil.copy(path, clone)

@@ -17,7 +17,7 @@ from support import LIBRARIES, ROOT
 ADDRESS = "https://forge.example/owner/zhit"
 VERSION = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(encoding="utf-8"), re.MULTILINE)[0]
 FILES = f"{ADDRESS}/blob/v{VERSION}"
-TOOL = (sys.executable, ROOT / "packaging/registries.py")
+TOOL = (sys.executable, ROOT / "libraries/python/registries.py")
 
 PAGE = """[a guide](../../docs/c.md#limits), [two
 lines](#types), [`a[0]`](zhit.mjs), [elsewhere](https://example.com/a)

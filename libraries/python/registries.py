@@ -17,7 +17,7 @@ import tarfile
 import zipfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 # Code comes first, so that `calls[0](1)` is not taken for a link.
 CODE_OR_LINK = re.compile(r"(?ms)^ *```.*?^ *```|`[^`]*`|(?P<image>!?)\[(?P<text>(?:`[^`]*`|[^][`])*)\]\((?P<target>[^)\s:]+)\)")
 
