@@ -68,7 +68,12 @@ def lacks_warnings(*names: str) -> tuple[str, str, str]:
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
-    ("0.16.0/python/package", '*ROOT.glob("LICENSE-*")]', '*ROOT.glob("LICENSE-*"), ROOT / "README.md"]', "the wheel has the top README"),
+    (
+        "0.16.0/python/package",
+        '[*ROOT.glob("*.toml"), *ROOT.glob("LICENSE-*")]',
+        '[path for name in ("*.toml", "LICENSE-*", "README.md") for path in (ROOT / "python").resolve().parent.glob(name)]',
+        "its partial clone needs today's version and README, which the wheel now contains",
+    ),
     ("0.16.0/python/warnings", *lacks_warnings("destructor-failed", "directory-left", "rolled-back", "upload-resent")),
 ]
 
