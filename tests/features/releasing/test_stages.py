@@ -90,16 +90,21 @@ def test_a_change_repeats_only_the_stages_that_depend_on_it(checkout):
     everything = [*RUST, *BUILD, *REPLAY, *TIER]
     assert checkout.due(RUST="2") == everything
     checkout.commit()
+    without_search = [name for name in TIER if name != "search"]
     for path, due in {
         "CHANGELOG.md": [],
         "benches/results.json": [],
-        "docs/c.md": [*BUILD, *TIER],
-        "tests/python/test_jobs.py": TIER,
+        "docs/c.md": [*BUILD, *without_search],
+        "tests/python/test_jobs.py": without_search,
+        "tests/simulation/search.rs": [*RUST, "search", "release-rest"],
+        "tests/features/test_exits.py": ["release-rest"],
         "tests/run_tests_of_earlier_releases.py": REPLAY,
-        "python/zhit/pool.py": [*BUILD, *REPLAY, *TIER],
-        "libraries/c/zhit.h": everything,
+        "python/zhit/pool.py": [*BUILD, *REPLAY, *without_search],
+        "libraries/c/zhit.h": [*RUST, *BUILD, *REPLAY, *without_search],
+        "src/worker/crashes.rs": [*RUST, *BUILD, *REPLAY, *without_search],
+        "src/runtime/state.rs": everything,
         "a new file": everything,
-        "examples/kubernetes/zhit.yaml": [*everything, "kubernetes"],
+        "examples/kubernetes/zhit.yaml": [*RUST, *BUILD, *REPLAY, *without_search, "kubernetes"],
     }.items():
         checkout.write(path, "\n")
         checkout.commit()
