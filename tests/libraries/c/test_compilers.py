@@ -31,6 +31,7 @@ int main(void) { zhit_server server = {sizeof server, NULL, NULL, call, NULL, NU
 """
 OWN_NAMES = """
 #include <complex.h>
+#define None 0L /* as in X11 */
 #include "zhit.hpp"
 int abi = sizeof I;
 using namespace zhit;

@@ -64,10 +64,11 @@ namespace zhit {
  * can throw for a status code or null, or copy and free a string. If it has two parameters, it also gets the first
  * argument of `function`, which is usually the handle.
  *
- * `None` is always empty. It lets an application's own template `then` win under `using namespace zhit`.
+ * `Empty` never has a type. It lets an application's own template `then` win under `using namespace zhit`.
  */
-template <class F, class After, class... None, std::enable_if_t<detail::has_shape<F> && sizeof...(None) == 0, int> = 0>
-auto then(F function, After after, None...) {
+template <class F, class After, class... Empty,
+          std::enable_if_t<detail::has_shape<F> && sizeof...(Empty) == 0, int> = 0>
+auto then(F function, After after, Empty...) {
     return detail::chain(detail::passed_shape<void, F>(), function, after);
 }
 
