@@ -40,6 +40,23 @@ int then(Promise, std::function<void()>);
 int chained = then(Promise(), [] {});
 template <class F, class G> int then(F first, G second) { return second(first()); }
 int composed = then([] { return 1; }, [](int number) { return number; });
+template <class F, class G> int then(F *first, G second) { return second(std::optional(first())); }
+int wrapped = then(+[] { return 1; }, [](auto result) { return result.value(); });
+"""
+# zhit::then matches these arguments more closely than std::function does.
+OWN_THEN = """
+#include "zhit.hpp"
+char then(std::function<void()>);
+char then(std::function<void()>, std::function<void()>);
+char then(std::function<int()>, std::function<void(int)>);
+char then(std::function<int(zhit::view<char>)>, std::function<void(int)>);
+void start(), stop(), print(int);
+int count(), length(zhit::view<char>);
+static_assert(sizeof then(length, print) == 1);
+using namespace zhit;
+static_assert(sizeof then(start) == 1 && sizeof then(start, stop) == 1 && sizeof ::then(count, print) == 1);
+auto checked = zhit::then(count, print);
+void ambiguous() { then(count, print); }
 """
 TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
 WRONG = {
@@ -121,6 +138,11 @@ def test_a_server_with_methods_compiles_as_cpp11(exceptions):
 
 def test_the_cpp_header_leaves_the_applications_names_alone():
     fixtures.c(OWN_NAMES, "-std=gnu++17", "-fsyntax-only", name="names.cpp")
+
+
+def test_a_call_of_the_applications_then_never_reaches_ours(site):
+    errors = errors_in(site, OWN_THEN, [])
+    assert errors == ["call of overloaded 'then(int (&)(), void (&)(int))' is ambiguous"]
 
 
 @pytest.mark.parametrize("name", ["old.c", "old.cpp"])
