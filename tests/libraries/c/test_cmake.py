@@ -41,3 +41,17 @@ def test_a_project_with_one_language_calls_a_pool(site, language, source):
     site.run("cmake", "--build", "build", seconds=BUILD_SECONDS)
     site.worker("--builtin", "echo")
     assert site.run("build/page", site.listener("--wait", "30s")) == "a page\n"
+
+
+def test_a_project_keeps_its_own_targets_for_the_headers(site):
+    own = """
+add_library(zhit_headers INTERFACE)
+add_library(zhit::zhit ALIAS zhit_headers)
+target_compile_definitions(zhit_headers INTERFACE CODE=0)
+"""
+    project = PROJECT.format(language="C", root=ROOT, source="page.c")
+    site.write("shop/CMakeLists.txt", project.replace("include(FetchContent)", f"{own}include(FetchContent)"))
+    site.write("shop/page.c", "int main(void) { return CODE; }")
+    site.run("cmake", "-S", "shop", "-B", "build", seconds=BUILD_SECONDS)
+    site.run("cmake", "--build", "build", seconds=BUILD_SECONDS)
+    site.run("build/page")
