@@ -9,7 +9,7 @@ from support import LIBRARIES, cache
 
 pytestmark = pytest.mark.needs("node", "npm")
 
-VERSIONS = {"@vercel/nft": "1.11.23", "esbuild": "0.28.2", "jest": "29.7.0"}
+VERSIONS = {"@vercel/nft": "1.11.23", "esbuild": "0.28.2", "jest": "29.7.0", "rollup": "4.71.1", "@rollup/plugin-node-resolve": "16.1.0"}
 INSTALL_SECONDS = 600
 
 ASK = 'Hit.with(process.env.ADDRESS, {}, (hit) => hit.ask("an echo"))'
@@ -81,6 +81,15 @@ def test_a_bundle_of_esbuild_runs(site, project, application, options):
     bundle = site.folder / ("bundle.mjs" if "esm" in options else "bundle.cjs")
     esbuild = installed(site, "esbuild") / "bin/esbuild"
     site.run(esbuild, project / application, "--bundle", "--platform=node", *options.split(), f"--outfile={bundle}")
+    shutil.rmtree(project)
+    assert site.run("node", bundle) == "an echo\n"
+
+
+@pytest.mark.parametrize("option", ["--treeshake", "--no-treeshake"])
+def test_rollup_bundles_the_package_into_one_file(site, project, option):
+    bundle = site.folder / "bundle.mjs"
+    rollup, resolver = installed(site, "rollup") / "dist/bin/rollup", installed(site, "@rollup/plugin-node-resolve") / "dist/cjs/index.js"
+    site.run(rollup, project / "import.mjs", "--plugin", resolver, option, "--failAfterWarnings", "--file", bundle)
     shutil.rmtree(project)
     assert site.run("node", bundle) == "an echo\n"
 
