@@ -11,6 +11,7 @@ from support import LIBRARIES, ROOT, cache, equal, free_port
 
 PROGRAMS = Path(__file__).parent / "programs/test_package"
 SERVER = "import zhit; zhit.serve(dict, lambda state, request: request.upper())"
+FIND = "import zhit.server; print(zhit.server.program())"
 
 
 def build(site, folder):
@@ -68,16 +69,34 @@ def test_the_installed_wheel_serves_a_page_on_a_system_like_windows(run_page):
     assert run_page("windows").startswith("PAGE\nthis system has no Unix sockets")
 
 
-@pytest.mark.parametrize("option", ["--target", "--prefix"])
-def test_a_package_outside_the_environment_prefers_its_own_program_to_the_path(site, wheel, option):
+@pytest.fixture(params=["--target", "--prefix"])
+def vendored(request, site, wheel):
+    """Installs a wheel with a program outside the environment, and returns that program. The PATH has no other."""
     with zipfile.ZipFile(shutil.copy(wheel, site.folder), "a") as linux_wheel:
         script = zipfile.ZipInfo(wheel.name.replace("-py3-none-any.whl", ".data/scripts/zhit"))
         script.external_attr = 0o100755 << 16
         linux_wheel.writestr(script, "#!/bin/sh\n")
-    site.run(sys.executable, "-m", "pip", "install", "--no-index", "--no-deps", "--no-compile", "-I", option, "vendor", wheel.name)
+    site.run(sys.executable, "-m", "pip", "install", "--no-index", "--no-deps", "--no-compile", "-I", request.param, "vendor", wheel.name)
     (package,), (program,) = site.folder.glob("vendor/**/zhit/server.py"), site.folder.glob("vendor/**/bin/zhit")
-    found = site.run(sys.executable, "-c", "import zhit.server; print(zhit.server.program())", env={"PYTHONPATH": str(package.parents[1])})
-    equal(found, f"{program}\n")
+    site.env.update(PYTHONPATH=str(package.parents[1]), PATH=str(site.folder / "path"))
+    return program
+
+
+def test_a_package_outside_the_environment_finds_its_own_program(site, vendored):
+    equal(site.run(sys.executable, "-c", FIND), f"{vendored}\n")
+
+
+@pytest.mark.parametrize("folder", ["path", "worker"])
+def test_the_program_of_the_path_or_the_worker_comes_before_a_vendored_one(site, vendored, folder):
+    other = site.write(f"{folder}/zhit", "#!/bin/sh\n")
+    other.chmod(0o755)
+    equal(site.run(sys.executable, "-c", FIND, env={"ZHIT_PROGRAM": str(site.folder / "worker/zhit")}), f"{other}\n")
+
+
+def test_a_pool_does_without_a_vendored_program_that_was_built_for_another_machine(site, vendored):
+    vendored.write_bytes(b"\x7fELF" + bytes(60))
+    source = "import collections, zhit\nwith zhit.Pool(collections.Counter).open('aab') as letters: print(letters.most_common(1))"
+    equal(site.run(sys.executable, "-c", source), "[('a', 2)]\n")
 
 
 def test_mypy_refuses_exactly_the_wrong_lines(site):
