@@ -195,8 +195,13 @@ def test_a_worker_waits_for_its_server_only_as_long_as_it_is_told(site: Site, ma
 
 
 def test_a_worker_asks_systemd_for_the_whole_wait_and_no_endless_one(site: Site, manager: socket.socket) -> None:
+    site.start("zhit", "worker", "--wait-for-server", "20min", "--server", "--", "sleep", "1000", log="worker")
+    assert 1200 < requested_seconds(manager) < 1300
+
+
+def test_a_long_wait_is_requested_in_parts_that_start_stop_daemon_can_parse(site: Site, manager: socket.socket) -> None:
     site.start("zhit", "worker", "--wait-for-server", "2h", "--server", "--", "sleep", "1000", log="worker")
-    assert 7200 < requested_seconds(manager) < 7300
+    assert 1200 < requested_seconds(manager) < 2**31 / 1e6
 
 
 def test_without_the_option_a_worker_is_ready_before_its_server(site: Site, manager: socket.socket) -> None:
