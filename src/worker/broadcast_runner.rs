@@ -90,7 +90,7 @@ impl BroadcastRunner {
     }
 
     /// Starts a broadcast; no other may be running. Returns the answer if it is available immediately.
-    pub(super) fn run(&mut self, now: Moment, ask: Ask, limit: OutputLimit) -> Option<Answer> {
+    pub(super) fn run(&mut self, now: Moment, ask: Ask, received_at: Moment, limit: OutputLimit) -> Option<Answer> {
         let worker = &self.worker;
         let id = ask.id;
         let file = worker.presence.file();
@@ -145,7 +145,13 @@ impl BroadcastRunner {
                 &context,
                 now,
             ),
-            _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
+            _ => Box::new(ServerBroadcast::new(
+                Arc::clone(&worker.servers),
+                id,
+                &context,
+                received_at,
+                now,
+            )),
         };
         let origin = origin_of(&ask);
         handler.feed(ask.body, true);

@@ -79,17 +79,32 @@ def test_a_binary_without_the_flag_for_calls_still_asks(site):
     equal(user("list(pool.ask_all('ask', '7').results.values())"), [7])
 
 
-@pytest.mark.modes("children", "program")
-def test_a_stuck_server_delays_only_the_next_broadcast(site):
+def stick_one_server(site):
+    """Returns a user, and an expression that counts results and hung servers. Two broadcasts have waited in vain."""
     user = User(site, "'probe:Probe', processes=2")
     os.mkfifo(site.folder / "gate")
     stick = STICK.format(user("call(pool, 'run', 'os.getpid()')"))
     count = f"(len((answers := pool.ask_all('ask', {stick!r})).results), len(answers.hung))"
     for _ in range(2):
         equal(user(count), (1, 1))
+    return user, count
+
+
+@pytest.mark.modes("program")
+def test_a_retry_waits_for_a_server_that_may_only_be_slow(site):
+    user, count = stick_one_server(site)
     began = time.monotonic()
-    for _ in range(LATER_BROADCASTS):
-        equal(user(count), (1, 1))
+    equal(user(count), (1, 1))
+    assert time.monotonic() - began > HUNG_SECONDS - 1
+    (site.folder / "gate").write_text("")
+
+
+@pytest.mark.modes("children", "program")
+def test_simultaneous_broadcasts_wait_for_a_stuck_server_together(site):
+    user, count = stick_one_server(site)
+    threads = f"__import__('concurrent.futures').futures.ThreadPoolExecutor({LATER_BROADCASTS})"
+    began = time.monotonic()
+    equal(user(f"list({threads}.map(lambda _: {count}, range({LATER_BROADCASTS})))"), [(1, 1)] * LATER_BROADCASTS)
     assert time.monotonic() - began < LATER_BROADCASTS * HUNG_SECONDS, "each has waited for the stuck server"
     (site.folder / "gate").write_text("")
     eventually("both servers answer again", lambda: user("len(pool.ask_all('ask', '1').results)") == 2)

@@ -135,6 +135,12 @@ impl Broadcasts {
         running.stream.as_ref()?.room(now)
     }
 
+    /// When the request of this broadcast first arrived.
+    pub fn received_at(&self, id: BroadcastId) -> Option<Moment> {
+        let mut entries = self.entries.iter().rev();
+        entries.find(|entry| entry.answer.id == id)?.received_at
+    }
+
     /// True if no broadcast is running, waiting or still streaming output.
     pub fn is_idle(&self) -> bool {
         self.entries.iter().all(|entry| entry.has_run() && entry.is_delivered())

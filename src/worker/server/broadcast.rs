@@ -2,8 +2,8 @@
 //!
 //! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The
 //! reply contains all their answers, oldest process first. If a process does not answer within the patience, the reply
-//! says that it hangs, but the worker does not replace it. The next broadcast waits one more patience for that process.
-//! Later ones do not wait, because they run one at a time, and their delays would add up.
+//! says that it hangs, but the worker does not replace it. A later broadcast waits one more patience for that process.
+//! Those that are queued behind it meanwhile do not wait again, because their delays would add up.
 //!
 //! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process
 //! that has started.
@@ -61,6 +61,8 @@ pub(in crate::worker) struct ServerBroadcast {
 struct Question {
     servers: Arc<Servers>,
     id: BroadcastId,
+    /// When the worker received the broadcast, which may then have been queued behind others.
+    received_at: Moment,
     slot: SlotId,
     scratch: Arc<Scratch>,
     timeout: Option<Duration>,
@@ -136,6 +138,7 @@ impl ServerBroadcast {
         servers: Arc<Servers>,
         id: BroadcastId,
         context: &RequestContext<'_>,
+        received_at: Moment,
         now: Moment,
     ) -> Self {
         let claims = Claim::for_broadcast(&servers).into_iter();
@@ -159,6 +162,7 @@ impl ServerBroadcast {
             has_sleepers: servers.asleep().is_some_and(|asleep| asleep > 0) && servers.readiness().trouble.is_empty(),
             question: Question {
                 id,
+                received_at,
                 slot: context.slot,
                 scratch: Arc::clone(context.scratch),
                 timeout: context.timeout,
@@ -292,7 +296,7 @@ impl AskedServer {
         // The process may have failed and started again since the claim.
         claim.follow(target.process);
         let patience = question.patience();
-        let socket = match target.endpoint.connect_broadcast() {
+        let socket = match target.endpoint.connect_broadcast(question.received_at) {
             Ok(connected) => connected,
             Err(blocked) => {
                 // Allow extra time for a server to start only if no other server is serving its Hits meanwhile.
@@ -300,8 +304,8 @@ impl AskedServer {
                 if !blocked.is_stuck && now.since(self.active_at) < patience {
                     return Phase::Waiting(claim);
                 }
-                if !target.is_starting {
-                    target.endpoint.on_broadcast_gave_up();
+                if !blocked.is_stuck && !target.is_starting {
+                    target.endpoint.on_broadcast_gave_up(now);
                 }
                 return self.late(claim.is_held(false), blocked.why, patience);
             }

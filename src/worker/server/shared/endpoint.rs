@@ -32,8 +32,8 @@ struct Listening {
     /// Since when connections have been waiting, and the number of the newest one at that time.
     waiting_since: (Moment, u64),
     broadcast: Option<LastBroadcast>,
-    /// What was in the way when a broadcast last gave up waiting to connect.
-    given_up_on: Option<Obstacle>,
+    /// What was in the way when a broadcast last gave up waiting to connect, and when it did.
+    given_up_on: Option<(Obstacle, Moment)>,
 }
 
 /// What keeps a broadcast from connecting. It compares equal for as long as the server makes no progress with it.
@@ -50,7 +50,7 @@ enum Obstacle {
 pub(crate) struct Blocked {
     /// Follows the server's name in a message.
     pub(crate) why: &'static str,
-    /// Set if an earlier broadcast has already waited in vain for the same obstacle.
+    /// Set if an earlier broadcast has waited in vain for the same obstacle, with this one queued behind it.
     pub(crate) is_stuck: bool,
 }
 
@@ -163,7 +163,7 @@ impl Endpoint {
 
     /// Connects a broadcast, or says why it must wait. This keeps a hung process from collecting broadcasts, each with
     /// its own thread.
-    pub(crate) fn connect_broadcast(&self) -> Result<OwnedFd, Blocked> {
+    pub(crate) fn connect_broadcast(&self, received_at: Moment) -> Result<OwnedFd, Blocked> {
         let mut listening = self.lock();
         let listening = listening.as_mut().ok_or(NOT_ACCEPTING)?;
         if let Some(obstacle) = listening.obstacle() {
@@ -171,7 +171,9 @@ impl Endpoint {
                 Obstacle::Broadcast(_) if !listening.socket.has_waiting() => "has not ended the last broadcast",
                 _ => NOT_ACCEPTING.why,
             };
-            let is_stuck = listening.given_up_on == Some(obstacle);
+            let is_stuck = listening
+                .given_up_on
+                .is_some_and(|(earlier, at)| earlier == obstacle && received_at <= at);
             return Err(Blocked { why, is_stuck });
         }
         let connection = listening.connect().map_err(|_| NOT_ACCEPTING)?;
@@ -183,10 +185,10 @@ impl Endpoint {
         Ok(connection)
     }
 
-    /// A broadcast has stopped waiting to connect. Later ones need not wait until the server makes progress.
-    pub(crate) fn on_broadcast_gave_up(&self) {
+    /// A broadcast has stopped waiting to connect. Those queued behind it need not wait for the same obstacle.
+    pub(crate) fn on_broadcast_gave_up(&self, now: Moment) {
         if let Some(listening) = &mut *self.lock() {
-            listening.given_up_on = listening.obstacle();
+            listening.given_up_on = listening.obstacle().map(|obstacle| (obstacle, now));
         }
     }
 
@@ -255,18 +257,20 @@ mod tests {
         let endpoint = Endpoint::new(dir.path().join("server"));
         let _waiting = endpoint.listen(Moment::ZERO).unwrap();
         let accept = || rustix::net::accept(endpoint.inherit().unwrap()).unwrap();
-        let is_stuck = || endpoint.connect_broadcast().unwrap_err().is_stuck;
+        let is_stuck = || endpoint.connect_broadcast(Moment::ZERO).unwrap_err().is_stuck;
         assert!(!is_stuck());
-        endpoint.on_broadcast_gave_up();
+        endpoint.on_broadcast_gave_up(Moment::ZERO);
         assert!(is_stuck());
+        let later = endpoint.connect_broadcast(Moment::from_micros(1));
+        assert!(!later.unwrap_err().is_stuck);
         endpoint.on_answered(1);
         assert!(!is_stuck());
         accept();
         for _ in 0..2 {
-            let _broadcast = endpoint.connect_broadcast().unwrap();
+            let _broadcast = endpoint.connect_broadcast(Moment::ZERO).unwrap();
             let accepted = accept();
             assert!(!is_stuck());
-            endpoint.on_broadcast_gave_up();
+            endpoint.on_broadcast_gave_up(Moment::ZERO);
             assert!(is_stuck());
             // Unlike closing, this also works while another test's child still has a copy of the descriptor.
             rustix::net::shutdown(&accepted, Shutdown::Both).unwrap();
