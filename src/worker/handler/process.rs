@@ -584,13 +584,6 @@ fn program_of(handler: &Handler) -> Option<&OsStr> {
 
 /// The command that starts a handler.
 pub fn command_of(handler: &Handler) -> Result<Command, String> {
-    let mut command = bare_command_of(handler)?;
-    // A broadcast's command may have started this worker, but that does not make its handlers part of the broadcast.
-    command.env_remove(BROADCAST_VARIABLE);
-    Ok(command)
-}
-
-fn bare_command_of(handler: &Handler) -> Result<Command, String> {
     match handler {
         Handler::Command(words) => {
             let (program, arguments) = words.split_first().ok_or("no command given; write it after --")?;
@@ -607,7 +600,7 @@ fn bare_command_of(handler: &Handler) -> Result<Command, String> {
         | Handler::Server(Server {
             source: ServerSource::Started { program, .. },
             ..
-        }) => bare_command_of(program),
+        }) => command_of(program),
         Handler::Server(_) | Handler::Builtin(_) => Err(format!("{} is not a program", notes::name_of(handler))),
     }
 }

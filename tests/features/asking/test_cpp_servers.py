@@ -135,6 +135,11 @@ def test_a_service_that_a_broadcast_started_can_ask(alone):
     assert alone.dropped() == pids
 
 
+def test_a_program_that_the_command_of_a_broadcast_runs_gets_its_id(site):
+    words = ["zhit", "client", "--local", "--handler", "echo $ZHIT_BROADCAST", "x"]
+    assert site.run(*words, env={"ZHIT_BROADCAST": "1" * 32}).strip() == "1" * 32
+
+
 @pytest.mark.parametrize("is_default_file", [False, True])
 def test_a_server_still_asks_its_host_after_a_typo_in_the_layout(alone, is_default_file):
     site = alone.site
