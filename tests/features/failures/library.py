@@ -12,8 +12,14 @@ from support import Site, eventually, raises
 
 SOURCE = r"""
 #include "zhit.h"
+#include <sys/mman.h>
 
 static void never_returns(void) { for (;;) pause(); }
+static void *without_dump(size_t size) {
+    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    madvise(memory, size, MADV_DONTDUMP);
+    return memory;
+}
 static void cannot_save(int signal) { _exit(3); }
 static void merely_waits(zhit_hit *hit) { while (!zhit_cancelled(hit)) poll(0, 0, 10); }
 
@@ -46,6 +52,7 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "wait")) merely_waits(hit);
     if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
     if (!strcmp(request, "huge")) memset(malloc(520 << 20), 1, 520 << 20);
+    if (!strcmp(request, "cache")) memset(without_dump(520 << 20), 1, 520 << 20);
     if (!strcmp(request, "lose")) must_lose_change = 1;
     if (!strcmp(request, "null")) dereferences_null();
     if (!strcmp(request, "recurse")) recurses("");

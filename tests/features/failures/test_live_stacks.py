@@ -125,3 +125,10 @@ def test_without_the_option_a_hung_server_is_read_if_it_exceeds_the_limit_of_zhi
     ask(serve(site, "--processes", "1", limit=with_default_core_limit), "huge")
     assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
     assert not list(site.folder.glob("core*"))
+
+
+@pytest.mark.needs("core files")
+def test_a_large_hung_server_keeps_its_core_file_if_that_is_small(site: Site) -> None:
+    ask(serve(site, "--processes", "1", limit=with_default_core_limit), "cache")
+    assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
+    assert list(site.folder.glob("core*"))
