@@ -90,7 +90,7 @@ def stick_one_server(site):
     return user, count
 
 
-@pytest.mark.modes("program")
+@pytest.mark.modes("children", "program")
 def test_a_retry_waits_for_a_server_that_may_only_be_slow(site):
     user, count = stick_one_server(site)
     began = time.monotonic()

@@ -94,8 +94,6 @@ class Child:
         self.process, self.pid, self._grace = process, process.popen.pid, grace
         self._hits, self._broadcasts = (_Channel(process, each) for each in process.sockets)
         self._broadcasting = threading.Lock()
-        self._ended_broadcasts = 0
-        self._stuck_after = -1  # The value of `_ended_broadcasts` when a broadcast last began to wait in vain.
         self.requests = 0
         self.method = ""  # The method name of the running call.
         self.lease: Lease | None = None
@@ -221,17 +219,14 @@ class Child:
         self._must_interrupt = True
 
     def broadcast(self, request: bytes) -> bytes | None:
-        """Returns None if the server is still busy with an earlier broadcast. Once someone has waited for that in vain, nobody waits."""
-        ended = self._ended_broadcasts
-        if not self._broadcasting.acquire(timeout=0 if self._stuck_after == ended else ASK_SECONDS):
-            self._stuck_after = max(self._stuck_after, ended)
+        """Returns None if the server is still busy with an earlier broadcast."""
+        if not self._broadcasting.acquire(timeout=ASK_SECONDS):
             return None
         try:
             return self._broadcasts.ask(_frame(b"E", request), lambda: False)[1].partition(b" ")[2]
         except Gone as gone:
             raise Lost(f"the server (pid {self.pid}) {gone}") from None
         finally:
-            self._ended_broadcasts += 1
             self._broadcasting.release()
 
     def quit(self) -> None:
