@@ -1,5 +1,6 @@
 // Runs one Hit for each line of its input, and prints the outcome. test_keeping.py drives it.
-// A line has these fields: ADDRESSES, blocking or async, KeepConnection (true, false or null), the guest's name, and the request.
+// A line has these fields: ADDRESSES, the mode, KeepConnection (true, false or null), the guest's name, and the request.
+// The mode is blocking, async, or starved for an async Hit that ends while the thread pool is exhausted.
 
 using System;
 using System.Collections.Concurrent;
@@ -28,7 +29,12 @@ internal static class Keeping
             {
                 hit.KeepConnection = fields[2] == "null" ? (bool?)null : bool.Parse(fields[2]);
                 var request = Encoding.UTF8.GetBytes(fields[4]);
-                var reply = fields[1] == "async" ? hit.AskAsync(request, CancellationToken.None).GetAwaiter().GetResult() : hit.Ask(request);
+                var reply = fields[1] == "blocking" ? hit.Ask(request) : hit.AskAsync(request, CancellationToken.None).GetAwaiter().GetResult();
+                if (fields[1] == "starved")
+                {
+                    DisposeWithoutThreadPool(hit);
+                }
+
                 return Encoding.UTF8.GetString(reply) + hit.Key;
             }
         }
@@ -40,6 +46,19 @@ internal static class Keeping
         {
             return "unreachable: " + error.Message;
         }
+    }
+
+    private static void DisposeWithoutThreadPool(Zhit hit)
+    {
+        const int Blockers = 1000; // The pool needs minutes to add this many threads.
+        var isDisposed = new ManualResetEvent(false);
+        for (var i = 0; i < Blockers; i++)
+        {
+            ThreadPool.QueueUserWorkItem(state => isDisposed.WaitOne());
+        }
+
+        hit.Dispose();
+        isDisposed.Set();
     }
 
 #pragma warning disable SYSLIB0057 // Mono lacks the replacement.

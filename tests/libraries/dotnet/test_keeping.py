@@ -169,6 +169,10 @@ def test_hits_share_a_connection_but_no_state(caller, addresses, mode):
         caller.reuses(address, mode=mode)
 
 
+def test_an_async_hit_ends_without_waiting_for_the_thread_pool(caller, addresses):
+    caller.reuses(addresses["tls"], mode="starved")
+
+
 def test_blocking_and_async_hits_use_separate_connections(caller, addresses):
     def has_two():
         for mode in MODES:
