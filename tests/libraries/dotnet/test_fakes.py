@@ -35,7 +35,19 @@ class Test : IProgress<Zhit.Progress>
 }
 """
 
+REPORTS = """
+System.Console.WriteLine(new Zhit.Progress(3, 10, "page 3"));
+System.Console.WriteLine(new Zhit.Progress(3, 10, ""));
+System.Console.WriteLine(new Zhit.Progress(3, 0, "rows"));
+System.Console.WriteLine(new Zhit.Progress(3, 0, ""));
+"""
+
 
 def test_a_fake_needs_no_reflection(site):
     printed = site.run(*fixtures.dotnet_page(TEST))
     assert printed.splitlines() == ["1/2 half", "70 KeyError: no page, LookupError, line 3", "42", "ValueError, bad, 0", "names"]
+
+
+def test_a_progress_report_prints_its_numbers_and_text(site):
+    printed = site.run(*fixtures.dotnet_page(REPORTS))
+    assert printed.splitlines() == ["3/10 page 3", "3/10", "3 rows", "3"]

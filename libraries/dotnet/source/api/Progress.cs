@@ -20,4 +20,12 @@ public sealed class Progress
 
     /// <summary>Gets a human-readable message, which may be empty.</summary>
     public string Text { get; private set; }
+
+    /// <summary>Describes the report for a log.</summary>
+    /// <returns>Text such as "3/10 page 3". It omits an unknown total and an empty message.</returns>
+    public override string ToString()
+    {
+        var culture = CultureInfo.InvariantCulture;
+        return Done.ToString(culture) + (Total == 0 ? "" : "/" + Total.ToString(culture)) + (Text.Length == 0 ? "" : " " + Text);
+    }
 }
