@@ -89,7 +89,7 @@ final class Retries {
         }
     }
 
-    /** Returns what a call sends to a mock listener. With a deadline, each reply takes two thirds of it. */
+    /** Returns what a call sends to a mock listener. The mock fails a list. With a deadline, each reply takes two thirds of it. */
     private static List<String> requests(InputStream upload, Duration deadline) throws Exception {
         try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
             var mock = new FutureTask<>(() -> answer(listener, deadline == null ? 0 : deadline.toMillis() * 2 / 3));
@@ -112,7 +112,8 @@ final class Retries {
                 }
                 if (type == 'E') {
                     Thread.sleep(millis);
-                    link.getOutputStream().write("E\0\0\0\14{\"value\":1}\n".getBytes(StandardCharsets.UTF_8));
+                    String reply = actions.equals(List.of("list")) ? "F\0\0\0\13\0\0\0\1no list" : "E\0\0\0\14{\"value\":1}\n";
+                    link.getOutputStream().write(reply.getBytes(StandardCharsets.UTF_8));
                 }
             }
         }
