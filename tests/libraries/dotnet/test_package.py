@@ -77,10 +77,11 @@ def dotnet(site):
     return path
 
 
-def build(site, dotnet, package, project):
+def build(site, dotnet, package, project, *flags):
     site.write("shop/shop.csproj", project.replace("VERSION", package.stem.removeprefix("Zhit.")))
     site.write("shop/Page.cs", PAGE)
-    return site.run(dotnet, "build", "shop", "--disable-build-servers", "--source", package.parent, "-o", "built", seconds=INSTALL_SECONDS)
+    words = ["shop", "--disable-build-servers", "--source", package.parent, "-o", "built", *flags]
+    return site.run(dotnet, "build", *words, seconds=INSTALL_SECONDS)
 
 
 def test_the_package_has_what_the_gallery_requires(package):
@@ -108,7 +109,7 @@ def test_another_target_gets_a_warning_with_the_remedy_and_no_error(site, dotnet
       <ItemGroup><Reference Include="{Path(dotnet).parent}/packs/Microsoft.NETCore.App.Ref/*/ref/*/*.dll" /></ItemGroup>
     </Project>"""
     project = PROJECT.replace("net8.0", framework).replace("Exe", "Library").replace("</Project>", references)
-    printed = build(site, dotnet, package, project)
+    printed = build(site, dotnet, package, project, "-warnaserror")
     assert "warning ZHIT001" in printed and "Target net8.0" in printed
 
 
