@@ -1,6 +1,7 @@
 """Real files judge `zhit.Stream` and `zhit.Into`: generated operations give the same bytes, or a clear error."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import functools
 import importlib
@@ -18,6 +19,7 @@ from support import PATIENCE, equal, raises
 
 pytestmark = pytest.mark.modes("program", "children", "in_process")
 
+CONCURRENT_WRITES = 200_000
 SEEDS = 30
 SIZES = [0, 1, 100, 4096, 65_535, 65_536, 65_537, 300_000]
 
@@ -205,3 +207,19 @@ def test_a_transport_without_a_size_fails_no_call(pool):
     file = io.BytesIO()
     asyncio.run(main())
     assert file.getvalue() == bytes(2 * 65_536)
+
+
+def test_the_thread_that_reads_may_flush_while_another_one_writes():
+    """Only a free-threaded Python can fail this test."""
+    pieces = [number.to_bytes(4, "big") for number in range(CONCURRENT_WRITES)]
+    ours, theirs = socket.socketpair()
+    with ours, theirs, theirs.makefile("rb") as received, concurrent.futures.ThreadPoolExecutor(2) as threads:
+        connection = zhit.server._Connection(ours)
+        reply = threads.submit(received.read)
+        writing = threads.submit(lambda: [connection.write(piece) for piece in pieces])
+        while not writing.done():
+            connection.flush()
+        connection.flush()
+        connection.close()
+        writing.result()
+        assert reply.result() == b"".join(pieces)
