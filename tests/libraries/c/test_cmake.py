@@ -8,12 +8,14 @@ pytestmark = pytest.mark.needs("cmake", "make", "cc", "c++")
 BUILD_SECONDS = 300
 
 PROJECT = """
-cmake_minimum_required(VERSION 3.14)
+cmake_minimum_required(VERSION 3.19)
 project(shop {language})
 set(CMAKE_CXX_STANDARD 11)
 include(FetchContent)
 FetchContent_Declare(zhit SOURCE_DIR "{root}")
+{before}
 FetchContent_MakeAvailable(zhit)
+{after}
 add_executable(page {source})
 target_link_libraries(page PRIVATE zhit::zhit)
 """
@@ -32,26 +34,43 @@ int main(int count, char **words) {
 }
 """
 
-
-@pytest.mark.parametrize(("language", "source"), [("C", "page.c"), ("CXX", "page.cpp")])
-def test_a_project_with_one_language_calls_a_pool(site, language, source):
-    site.write("shop/CMakeLists.txt", PROJECT.format(language=language, root=ROOT, source=source))
-    site.write(f"shop/{source}", PAGE)
-    site.run("cmake", "-S", "shop", "-B", "build", seconds=BUILD_SECONDS)
-    site.run("cmake", "--build", "build", seconds=BUILD_SECONDS)
-    site.worker("--builtin", "echo")
-    assert site.run("build/page", site.listener("--wait", "30s")) == "a page\n"
-
-
-def test_a_project_keeps_its_own_targets_for_the_headers(site):
-    own = """
+OWN_ALIAS = """
 add_library(zhit_headers INTERFACE)
 add_library(zhit::zhit ALIAS zhit_headers)
 target_compile_definitions(zhit_headers INTERFACE CODE=0)
 """
-    project = PROJECT.format(language="C", root=ROOT, source="page.c")
-    site.write("shop/CMakeLists.txt", project.replace("include(FetchContent)", f"{own}include(FetchContent)"))
-    site.write("shop/page.c", "int main(void) { return CODE; }")
+
+OWN_IMPORTED = """
+add_library(zhit::zhit INTERFACE IMPORTED)
+target_compile_definitions(zhit::zhit INTERFACE CODE=0)
+"""
+
+
+def build(site, source, text, language="C", before="", after=""):
+    site.write("shop/CMakeLists.txt", PROJECT.format(language=language, root=ROOT, source=source, before=before, after=after))
+    site.write(f"shop/{source}", text)
     site.run("cmake", "-S", "shop", "-B", "build", seconds=BUILD_SECONDS)
     site.run("cmake", "--build", "build", seconds=BUILD_SECONDS)
+
+
+@pytest.mark.parametrize(("language", "source"), [("C", "page.c"), ("CXX", "page.cpp")])
+def test_a_project_with_one_language_calls_a_pool(site, language, source):
+    build(site, source, PAGE, language)
+    site.worker("--builtin", "echo")
+    assert site.run("build/page", site.listener("--wait", "30s")) == "a page\n"
+
+
+@pytest.mark.parametrize(
+    "own",
+    [{"before": OWN_ALIAS}, {"after": OWN_ALIAS}, {"after": OWN_IMPORTED}, {"after": f"if(NOT TARGET zhit::zhit){OWN_ALIAS}endif()"}],
+    ids=["before", "after", "imported", "guarded"],
+)
+def test_a_project_keeps_its_own_target_for_the_headers(site, own):
+    build(site, "page.c", "int main(void) { return CODE; }", **own)
     site.run("build/page")
+
+
+def test_a_project_can_inspect_the_headers_target_right_after_the_fetch(site):
+    after = 'get_target_property(folder zhit::headers INTERFACE_INCLUDE_DIRECTORIES)\nfile(COPY "${folder}/zhit.h" DESTINATION copy)'
+    build(site, "page.c", PAGE, after=after)
+    assert (site.folder / "build/copy/zhit.h").exists()
