@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
 import sys
 from pathlib import Path
 
@@ -117,3 +119,15 @@ def test_a_replay_does_not_claim_a_repair_that_it_has_not_seen(site: Site, handl
     site.start("zhit", "worker", "--pool", "debug", "--", *handler, preexec_fn=without_core_files)
     site.run("zhit", "client", "--pool", "debug", "--wait", "60s", "--replay", record, code=1)
     assert verdict in site.log("run") and "no longer" not in site.log("run")
+
+
+def test_the_commands_of_a_report_replay_the_crash_in_the_servers_cluster(site: Site) -> None:
+    flags = ("--listen", "shop.sock", "--record-failed", "records", "--crashes", "crashes")
+    site.start("zhit", "--cluster", "shop", "serve", *flags, "--", server(), log="serve", preexec_fn=without_core_files)
+    eventually("it is ready", lambda: "ready on" in site.log("serve"))
+    text = report(site, loss(str(site.folder / "shop.sock"), "crash"), "its own pool: ")
+    replay, start = (shlex.split(re.findall(pattern, text)[0]) for pattern in (r"zhit .* --replay .*", r"its own pool: (.*) SERVER"))
+    record = Path(replay[-1])
+    eventually("the record is written", lambda: record.exists() and record.read_bytes().endswith(b".zhit.txt"))
+    site.start(*start, server(), preexec_fn=without_core_files)
+    site.run(*replay, "--wait", "20s", code=6)
