@@ -94,6 +94,7 @@ def test_a_change_repeats_only_the_stages_that_depend_on_it(checkout):
     for path, due in {
         "CHANGELOG.md": [],
         "benches/results.json": [],
+        "benches/ratios.py": without_search[:-1],
         "docs/c.md": [*BUILD, *without_search],
         "tests/python/test_jobs.py": without_search,
         "tests/simulation/search.rs": [*RUST, "search", "release-rest"],
