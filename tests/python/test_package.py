@@ -99,6 +99,12 @@ def test_a_pool_does_without_a_vendored_program_that_was_built_for_another_machi
     equal(site.run(sys.executable, "-c", source), "[('a', 2)]\n")
 
 
+def test_a_vendored_program_that_hangs_is_given_up(site, vendored):
+    vendored.write_text("#!/bin/sh\nexec /bin/sleep 600\n")
+    site.run(sys.executable, "-c", f"import zhit.server; zhit.server._VERSION_SECONDS = 0.1; {FIND}", code=1)
+    assert "cannot find the program zhit" in site.log("run")
+
+
 def test_mypy_refuses_exactly_the_wrong_lines(site):
     del site.env["PYTHONPATH"]
     source = (PROGRAMS / "typed.py").read_text()
