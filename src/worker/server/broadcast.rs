@@ -3,7 +3,7 @@
 //! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The
 //! reply contains all their answers, oldest process first. If a process does not answer within the patience, the reply
 //! says that it hangs, but the worker does not replace it. A later broadcast waits one more patience for that process.
-//! Those that are queued behind it meanwhile do not wait again, because their delays would add up.
+//! Broadcasts that queue up behind it share that wait, because their delays would otherwise add up.
 //!
 //! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process
 //! that has started.

@@ -32,7 +32,7 @@ struct Listening {
     /// Since when connections have been waiting, and the number of the newest one at that time.
     waiting_since: (Moment, u64),
     broadcast: Option<LastBroadcast>,
-    /// What was in the way when a broadcast last gave up waiting to connect, and when it did.
+    /// The obstacle that last made a broadcast give up connecting, and when that happened.
     given_up_on: Option<(Obstacle, Moment)>,
 }
 
