@@ -2,6 +2,11 @@
 include(CMakeFindDependencyMacro)
 find_dependency(Threads)
 
+# If the project has already fetched zhit, it keeps those headers. Their alias is still pending.
+if(TARGET zhit_from_source AND NOT TARGET zhit::zhit)
+    add_library(zhit::zhit ALIAS zhit_from_source)
+endif()
+
 get_filename_component(zhit_INCLUDE_DIR "${CMAKE_CURRENT_LIST_DIR}/../../../include" ABSOLUTE)
 foreach(zhit_target zhit::zhit zhit::headers)
     if(NOT TARGET ${zhit_target})

@@ -74,3 +74,13 @@ def test_a_project_can_inspect_the_headers_target_right_after_the_fetch(site):
     after = 'get_target_property(folder zhit::headers INTERFACE_INCLUDE_DIRECTORIES)\nfile(COPY "${folder}/zhit.h" DESTINATION copy)'
     build(site, "page.c", PAGE, after=after)
     assert (site.folder / "build/copy/zhit.h").exists()
+
+
+def test_a_project_may_add_zhit_twice(site):
+    build(site, "page.c", PAGE, after='if(NOT TARGET zhit::zhit)\nadd_subdirectory("${zhit_SOURCE_DIR}" again)\nendif()')
+
+
+def test_a_later_find_package_keeps_the_fetched_headers(site):
+    site.write("usr/lib/cmake/zhit/zhit-config.cmake", (ROOT / "packaging/debian/zhit-config.cmake").read_text())
+    site.write("usr/include/zhit.h", "#error this is the installed header\n")
+    build(site, "page.c", PAGE, after=f'find_package(zhit REQUIRED PATHS "{site.folder}/usr" NO_DEFAULT_PATH)')
