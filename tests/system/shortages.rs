@@ -148,11 +148,15 @@ impl StarvedCluster {
         &self.cluster.hosts[1]
     }
 
-    /// Runs a script as root in alpha's mount namespace.
-    fn inside(&self, script: &str) {
+    /// A script that runs as root in alpha's mount namespace.
+    fn shell(&self, script: &str) -> Start {
         let holder = self.holder.pid().to_string();
         let arguments = ["-t", &holder, "-m", "sh", "-ec", script];
-        self.alpha().run_program("nsenter", &arguments).run().code(0);
+        self.alpha().run_program("nsenter", &arguments)
+    }
+
+    fn inside(&self, script: &str) {
+        self.shell(script).run().code(0);
     }
 
     /// The scripts that begin and end a shortage.
@@ -210,12 +214,23 @@ impl StarvedCluster {
     fn wait_until_idle(&self) {
         eventually("an idle worker", || (self.worker()["idle"] == 2).then_some(()));
     }
+
+    /// The kernel releases a removed sandbox's inode some 50 ms late, which would give a full disk room again.
+    fn wait_until_sandboxes_are_released(&self) {
+        let script = "[ $(df --output=iused $ROOM/tmp | tail -n 1) = $(find $ROOM/tmp | wc -l) ]";
+        eventually("the release of removed inodes", || {
+            (self.shell(script).run().code == 0).then_some(())
+        });
+    }
 }
 
 fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
     let site = StarvedCluster::start(kind);
     assert_eq!(site.round(), [""; 0]);
     site.wait_until_idle();
+    if (shortage, kind) == (Shortage::Disk, Kind::Sandboxed) {
+        site.wait_until_sandboxes_are_released();
+    }
     let server = site.worker()["processes"][0]["pid"].as_u64();
     let [begin, end] = site.scripts(shortage);
     site.inside(&begin);
