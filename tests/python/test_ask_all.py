@@ -106,7 +106,10 @@ def test_simultaneous_broadcasts_wait_for_a_stuck_server_together(site):
     began = time.monotonic()
     equal(user(f"list({threads}.map(lambda _: {count}, range({LATER_BROADCASTS})))"), [(1, 1)] * LATER_BROADCASTS)
     assert time.monotonic() - began < LATER_BROADCASTS * HUNG_SECONDS, "each has waited for the stuck server"
-    (site.folder / "gate").write_text("")
+    # A broadcast may still be queued just after it was reported as hung. It must not get stuck in its turn, so the gate stays open.
+    pipe = (site.folder / "gate").rename(site.folder / "pipe")
+    site.write("gate", "")
+    pipe.write_text("")
     eventually("both servers answer again", lambda: user("len(pool.ask_all('ask', '1').results)") == 2)
 
 
