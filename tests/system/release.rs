@@ -41,10 +41,8 @@ pub(crate) fn sources_of_0_2_0() -> Result<PathBuf, String> {
 fn commit() -> String {
     let text = fs::read_to_string(Path::new(TOP).join("tests/commit-of-previous-release"))
         .expect("cannot read tests/commit-of-previous-release");
-    let line = text.lines().find(|line| !line.starts_with('#'));
-    line.expect("tests/commit-of-previous-release has no commit")
-        .trim()
-        .to_owned()
+    let commit = text.split_whitespace().next_back();
+    commit.expect("tests/commit-of-previous-release is empty").to_owned()
 }
 
 fn git(words: &[&str]) -> Result<Vec<u8>, String> {
