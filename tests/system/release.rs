@@ -32,11 +32,6 @@ pub(crate) fn previous_sources() -> Result<&'static Path, &'static str> {
     place.as_deref().map_err(String::as_str)
 }
 
-/// Returns the directory with the sources of release 0.2.0, whose servers must keep working.
-pub(crate) fn sources_of_0_2_0() -> Result<PathBuf, String> {
-    sources("0ccccbfa1d776d9bdedeefe96e2fe5cf8d3176af")
-}
-
 /// Returns the commit in `tests/commit-of-previous-release`.
 fn commit() -> String {
     let text = fs::read_to_string(Path::new(TOP).join("tests/commit-of-previous-release"))

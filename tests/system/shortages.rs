@@ -137,7 +137,7 @@ impl StarvedCluster {
             env!("CARGO_BIN_EXE_zhit")
         );
         let program = self.alpha().write_program("zhit", "755", script);
-        self.cluster.hosts[0].use_build(program.to_str().expect("a path"));
+        self.cluster.hosts[0].install(program.to_str().expect("a path"));
     }
 
     fn alpha(&self) -> &Host {

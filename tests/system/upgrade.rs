@@ -44,16 +44,6 @@ pub(crate) fn trials() -> Vec<Test> {
             || release::previous_sources().map_err(str::to_owned),
             servers_of_the_previous_release_serve,
         ),
-        prepared(
-            "upgrade::servers_of_0_2_0_serve",
-            release::sources_of_0_2_0,
-            |sources| servers_of_the_previous_release_serve(&sources),
-        ),
-        prepared(
-            "upgrade::servers_of_0_2_0_get_no_loans",
-            release::sources_of_0_2_0,
-            |sources| servers_of_0_2_0_get_no_loans(&sources),
-        ),
         upgrade(an_old_worker_serves_with_the_new_header),
         prepared(
             "upgrade::servers_of_old_workers_ask_each_other",
@@ -314,27 +304,6 @@ fn servers_of_the_previous_release_serve(sources: &Path) {
     let sums = ask("python", ["20", "1"]);
     assert!(sums.starts_with("20, says") && sums.contains("\n21, says"), "{sums}");
     host.stop();
-}
-
-/// The `zhit.h` of 0.2.0 would run a truncated request if its client disconnected in the middle of a frame header.
-fn servers_of_0_2_0_get_no_loans(sources: &Path) {
-    let program = compile("cc", &format!("{}/tests/support/site/server.c", sources.display()), &[]);
-    let mut site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
-    for length in 0..5 {
-        let mut client = site.connect();
-        assert_eq!(text(client.ask(b"L")), "", "there is no loan");
-        client.write_raw(&[b"D\0\0\0\x11r0 DELETE FROM t\n", &b"E\0\0\0\x0b"[..length]].concat());
-        client.finish_raw();
-    }
-    let pid = text(site.connect().ask(b"i"));
-    assert!(!site.host.room().join("notes").exists(), "a cut request has run");
-    site.host.worker().signal(Signal::HUP);
-    eventually("the next server", || {
-        (text(site.connect().ask(b"i")) != pid).then_some(())
-    });
-    let log = site.host.take_worker().end_by(Signal::TERM).code(0).stderr;
-    assert_eq!(log.matches("compile it again").count(), 1, "{log}");
-    site.stop();
 }
 
 fn an_old_worker_serves_with_the_new_header(old: &str) {

@@ -116,21 +116,9 @@ impl Host {
         self.run_program(&self.program, arguments)
     }
 
-    /// Switches to another build of this release for all processes that start from now on.
-    pub fn use_build(&mut self, program: &str) {
-        program.clone_into(&mut self.program);
-    }
-
-    /// Like `use_build`, but also works for earlier releases.
+    /// Switches to another build or release of zhit for all processes that start from now on.
     pub fn install(&mut self, program: &str) {
-        self.use_build(program);
-        // Release 0.2.0 ignores `$ZHIT_ETC`, so hide the machine's layout behind a user layout, which takes precedence.
-        let config = self.base.path().join("zhit");
-        fs::create_dir_all(&config).expect("cannot create a directory");
-        // Do not rewrite the file, because processes started after an earlier call may be reading it.
-        if !config.join("layout.yaml").exists() {
-            fs::write(config.join("layout.yaml"), "cluster: default\n").expect("cannot write a layout");
-        }
+        program.clone_into(&mut self.program);
     }
 
     /// Prepares any program, with the environment that `zhit` gets on this host. `zhit` is on the PATH.

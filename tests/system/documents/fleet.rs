@@ -84,7 +84,7 @@ impl Fleet {
             cluster: Cluster::new(&HOSTS),
             program: program.to_owned(),
         };
-        fleet.cluster.hosts.iter_mut().for_each(|host| host.use_build(program));
+        fleet.cluster.hosts.iter_mut().for_each(|host| host.install(program));
         fleet.cluster.hosts[0].start_broker(&[]);
         (1..HOSTS.len()).for_each(|host| fleet.boot(host));
         fleet.wait_until_up();

@@ -132,7 +132,7 @@ impl Processes {
         // `ZHIT_STORM_PROGRAM=OLD:NEW` makes a mixed cluster, whose hosts alternate between the two binaries.
         if let Ok(programs) = std::env::var("ZHIT_STORM_PROGRAM") {
             for (host, program) in hosts.iter_mut().zip(programs.split(':').cycle()) {
-                host.use_build(program);
+                host.install(program);
             }
         }
         let (room, number) = (hosts[0].room(), slots.to_string());
