@@ -18,7 +18,6 @@ use super::task::Task;
 use super::versions::SETTLED_AFTER;
 use crate::worker::crashes::Ending;
 use crate::worker::python_pool;
-use crate::worker::server::loan::LoanMemory;
 
 /// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.
 const SPARE_MAX: Duration = Duration::from_secs(10);
@@ -213,8 +212,6 @@ impl State {
         }
         let shown_pid = if self.context.processes > 1 { entry.pid() } else { 0 };
         let name = diagnosis::name(address, shown_pid);
-        let memory = entry.process.as_ref().and_then(|process| process.memory.as_ref());
-        let has_old_header = memory.is_some_and(LoanMemory::has_old_header);
         let memory_limit = entry.server.server_settings().max_memory;
         if is_starting {
             self.check_size_at_start(bytes, memory_limit);
@@ -225,13 +222,6 @@ impl State {
             if self.fleet().is_renewed() && std::mem::take(&mut self.attempt.is_awaited) {
                 self.log(LogLine::Foreground("the new code works".to_owned()));
             }
-        }
-        if has_old_header {
-            let text = format!(
-                "{name} was compiled with the zhit.h of release 0.2.0, so the worker has to relay its requests; to make it faster, \
-                 compile it again with the zhit.h of this release"
-            );
-            self.advise_once(Advice::OldHeader, text);
         }
     }
 

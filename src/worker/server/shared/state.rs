@@ -80,7 +80,6 @@ impl LogLine {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Advice {
     SlowWake,
-    OldHeader,
     SharedSandbox,
     OneHitEach,
 }
