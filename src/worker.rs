@@ -13,6 +13,7 @@ pub mod health;
 mod journal;
 mod options;
 mod pool_mates;
+mod process;
 mod program_dir;
 pub mod python_pool;
 mod reload;

@@ -26,7 +26,7 @@
 enum { PLAN_LENGTH = 6, INPUT_MAX = 4096, COPY_MAX = 16384, LONG_REPLY = 70000, OUR_FAILURE = 65, CANCELLED = 125 };
 _Static_assert(INPUT_MAX / HEAD < REQUESTS_MAX, "each request of an input needs an entry");
 
-/* The shared memory of loans, as in src/worker/server/hit/loan/memory.rs. The first number of a slot's page is its word. */
+/* The shared memory of loans, as in src/worker/process/memory.rs. The first number of a slot's page is its word. */
 enum { PAGE = sizeof(zhit_slot_), PAGES = 2, SLOT = 1 };
 enum phase { OVER, OFFERED, IDLE, READ, RUN, WRITE, BACK, GIVEN };
 static const uint64_t MARK = 0x34646e656c74697a, OFFER = (uint64_t)1 << 40 | OFFERED;

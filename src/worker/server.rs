@@ -19,11 +19,9 @@ mod shared;
 mod supervisor;
 
 pub(super) use self::broadcast::ServerBroadcast;
-pub use self::hit::calls::Call;
 pub use self::hit::claim::{Claim, Connecting};
 pub use self::hit::connection::ServerConnection;
 pub use self::hit::loan::{self, Loan};
 pub use self::shared::Servers;
-pub(super) use self::shared::info::ProcessInfo;
 pub use self::shared::socket::REFUSAL_BYTES;
 pub(super) use self::supervisor::Supervisor;

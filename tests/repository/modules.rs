@@ -1,5 +1,5 @@
-//! Checks that modules depend only on the modules below them, and that the files of the worker and the listener have no
-//! dependency cycles.
+//! Checks that modules and the worker's layers depend only on those below them, and that the files of the worker and
+//! the listener have no dependency cycles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -210,6 +210,31 @@ fn server_code_does_not_depend_on_the_workers_shared_state() {
     let edges = edges_in("src");
     for file in edges.keys().filter(|file| file.starts_with("crate::worker::server")) {
         assert_eq!(chain(&edges, file, "crate::worker::shared"), None);
+    }
+}
+
+#[test]
+fn the_workers_layers_use_only_layers_below_them() {
+    const TOP_TO_BOTTOM: [&str; 3] = ["server", "crashes", "process"];
+    let edges = edges_in("src");
+    let files_of = |layer| {
+        let files = edges.keys().filter(|file| top_of(file) == Some("worker"));
+        files.filter(move |file| file.split("::").nth(2) == Some(layer))
+    };
+    let mut wrong = Vec::new();
+    for (rank, layer) in TOP_TO_BOTTOM.into_iter().enumerate() {
+        for file in files_of(layer) {
+            let above = TOP_TO_BOTTOM[..rank].iter().copied().flat_map(files_of);
+            let chains = above.filter_map(|higher| chain(&edges, file, higher));
+            wrong.extend(chains.min_by_key(Vec::len).map(|chain| chain.join(" -> ")));
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "files use a higher layer; move what they need into src/worker/process/: {wrong:#?}"
+    );
+    for layer in TOP_TO_BOTTOM {
+        assert!(files_of(layer).next().is_some(), "src/worker/ has no module {layer}");
     }
 }
 

@@ -1,6 +1,6 @@
 /*
  * The shared memory in which a server reports its method names to the worker. It follows the slots' memory pages, and
- * its layout must match src/worker/server/hit/calls.rs.
+ * its layout must match src/worker/process/calls.rs.
  */
 
 #define ZHIT_COUNTED_ 1024  /* the most methods that are counted separately */

@@ -1,6 +1,6 @@
 """Tells the worker which method each request calls and which exception it raises, for reports, logs and metrics.
 
-The names go into shared memory, whose layout is defined in src/worker/server/hit/calls.rs. A manually started server sends frames
+The names go into shared memory, whose layout is defined in src/worker/process/calls.rs. A manually started server sends frames
 instead."""
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _CALLS_KEPT = 64
 _CALL_WORDS = 1 + _METHOD_WORDS + _RAISED_WORDS  # The stamp, the method's name and the exception's name.
 _SLOT_WORDS = _LAST + _CALLS_KEPT * _CALL_WORDS
 
-# This word of the memory's first page holds the byte offset of the totals. See src/worker/server/hit/loan/memory.rs.
+# This word of the memory's first page holds the byte offset of the totals. See src/worker/process/memory.rs.
 _CALLS = 3
 
 # Sizes and offsets in bytes.

@@ -13,7 +13,7 @@ use super::core_file::{CoreFiles, Dying};
 use super::stacks::{self, Subject};
 use crate::os::{Waker, clock, signals};
 use crate::sync;
-use crate::worker::server::ProcessInfo;
+use crate::worker::process::info::ProcessInfo;
 
 /// A worker's debuggers may hold dying processes for about this many seconds within [`BUDGET_PERIOD`]. They delay the
 /// next server, and need memory.

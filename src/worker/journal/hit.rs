@@ -19,7 +19,7 @@ use super::tape::RecordingBuffer;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::sockets::{failure, keep_tail};
-use crate::worker::server::Call;
+use crate::worker::process::calls::Call;
 use crate::worker::server::loan::{Answered, AnsweredRequest};
 
 /// How many bytes of its handler's standard error are logged for a failed request.

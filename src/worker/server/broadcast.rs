@@ -30,13 +30,13 @@ use crate::net::Poll;
 use crate::os::family;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
+use crate::worker::process::info::ProcessInfo;
 use crate::worker::python_pool;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::hit::claim::Claim;
 use crate::worker::server::hit::connection::ServerConnection;
 use crate::worker::server::shared::Servers;
 use crate::worker::server::shared::endpoint::Endpoint;
-use crate::worker::server::shared::info::ProcessInfo;
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);

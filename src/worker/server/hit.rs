@@ -5,9 +5,7 @@
 //! | `claim` | holds a Hit's place in a server, connects to it, and reports how the server behaves |
 //! | `connection`, `line` | serve the Hit over that connection, as [`zhit_core::dialogue`] decides |
 //! | `loan` | lends the caller's connection to the server, as [`zhit_core::lender`] decides |
-//! | `calls` | reads the method names that a server reports |
 
-pub(super) mod calls;
 pub(super) mod claim;
 pub(super) mod connection;
 mod line;

@@ -23,20 +23,17 @@
 //! |---|---|
 //! | `context` | the worker's fixed settings |
 //! | `endpoint`, `socket`, `dial` | the socket of a server process, and connections to servers |
-//! | `info`, `debugger`, `silence`, `last_output` | facts about one process |
+//! | `silence` | how long a server has left its requests unanswered |
 
 mod actions;
 mod attempt;
 mod claims;
 mod context;
-pub(super) mod debugger;
 mod diagnosis;
 pub(super) mod dial;
 pub(super) mod endpoint;
 mod entry;
 mod history;
-pub(super) mod info;
-pub(super) mod last_output;
 mod news;
 mod readiness;
 mod servers;

@@ -14,15 +14,15 @@ use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 
-use super::calls::Call;
 use super::claim::{Claim, Connecting};
 use super::line::SocketLine;
-use super::loan::LoanMemory;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
 use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
 use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
+use crate::worker::process::calls::Call;
+use crate::worker::process::memory::LoanMemory;
 
 /// A connection to a server.
 pub struct ServerConnection {

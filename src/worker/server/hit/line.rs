@@ -16,10 +16,10 @@ use zhit_core::frame::{self, Decoder, Frame};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::calls::{self, Call};
 use super::claim::Claim;
 use crate::os::clock;
 use crate::sockets::Stream;
+use crate::worker::process::calls::{self, Call};
 use crate::worker::server::shared::socket::REFUSAL_BYTES;
 
 /// The maximum number of frames or fragments to read per turn, so that a busy server does not delay the slot's loop

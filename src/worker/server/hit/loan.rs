@@ -2,7 +2,6 @@
 //! src/worker/README.md.
 
 mod answered;
-mod memory;
 
 use std::cmp::Ordering;
 use std::io::IoSlice;
@@ -26,13 +25,12 @@ use zhit_core::slot::{Resume, Running};
 
 use self::answered::Reader;
 pub use self::answered::{Answered, AnsweredRequest};
-pub use self::memory::LoanMemory;
-use self::memory::SlotMemory;
 use super::claim::Claim;
 use super::connection::ServerConnection;
 use crate::net::{Interest, Poll};
 use crate::sockets::copy_first_bytes;
 use crate::worker::handler::RunningHandler as _;
+use crate::worker::process::memory::{LoanMemory, SlotMemory};
 
 /// A loan. It owns the slot's connection to the server, so no request can pass through the worker meanwhile.
 pub struct Loan {
@@ -548,6 +546,7 @@ mod tests {
 
     use super::*;
     use crate::layout::ServerAddress;
+    use crate::worker::process::memory::tests::begin_and_give_back;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -581,7 +580,7 @@ mod tests {
         let (memory, _descriptor) = LoanMemory::new(1).unwrap();
         let (connection, _peer) = UnixStream::pair().unwrap();
         let loan = loan(at(10), &memory, connection);
-        memory::tests::begin_and_give_back(&memory, 1, at(20));
+        begin_and_give_back(&memory, 1, at(20));
         let returned = loan.on_given_back(at(21), Bytes::from_static(&[Phase::Run as u8]));
         assert_eq!(
             (returned.resume.running.unwrap().is_complete, returned.resume.since),

@@ -7,8 +7,8 @@ use zhit_core::diagnosis::Remedy;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::message::ServerState;
 
-use super::info::ProcessInfo;
 use crate::worker::crashes::CrashReports;
+use crate::worker::process::info::ProcessInfo;
 
 /// Why the newest server of a position does not get all of that position's new Hits.
 pub(super) struct Trouble {

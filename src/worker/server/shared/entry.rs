@@ -6,9 +6,9 @@ use std::sync::Arc;
 use zhit_core::protocol::{HitId, Moment};
 
 use super::endpoint::Endpoint;
-use super::info::ProcessInfo;
 use super::silence::Silence;
 use crate::layout::Server;
+use crate::worker::process::info::ProcessInfo;
 
 /// A server that has been started, or an address.
 pub(super) struct Entry {

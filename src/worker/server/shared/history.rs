@@ -7,8 +7,8 @@ use std::time::Duration;
 use zhit_core::protocol::message::{Crash, ServerHistory};
 use zhit_core::protocol::{Moment, Status};
 
-use super::info::ProcessInfo;
 use crate::worker::crashes::{Ending, signal_name};
+use crate::worker::process::info::ProcessInfo;
 
 /// The cause recorded for a process that exceeded `--kill-memory`.
 const MEMORY: &str = "memory";

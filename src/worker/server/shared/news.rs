@@ -11,12 +11,12 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::{size, span};
 
 use super::diagnosis::Diagnosis;
-use super::info::ProcessInfo;
 use super::servers::Servers;
 use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use super::versions::SETTLED_AFTER;
 use crate::worker::crashes::Ending;
+use crate::worker::process::info::ProcessInfo;
 use crate::worker::python_pool;
 
 /// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.

@@ -17,7 +17,6 @@ use zhit_core::fleet::{HitEvent, ServerId, TemplateId};
 use zhit_core::protocol::message::{Outcome, ProcessState};
 use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
 
-use super::info::ProcessInfo;
 use super::readiness::Readiness;
 use super::state::State;
 use super::{Context, Exited, Launch, Origin, ServerEvent, Servers, SupervisorView, Task};
@@ -26,6 +25,7 @@ use crate::os::Waker;
 use crate::runtime::state::{WorkerFile, WorkerInfo};
 use crate::sockets::Stream;
 use crate::worker::crashes::{self, CrashReports, Ending};
+use crate::worker::process::info::ProcessInfo;
 use crate::worker::server::Claim;
 
 const SEEDS: u64 = 150;

@@ -15,8 +15,8 @@ use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use crate::layout::ServerAddress;
 use crate::sandbox::explain;
+use crate::worker::process::memory::LoanMemory;
 use crate::worker::python_pool;
-use crate::worker::server::loan::LoanMemory;
 
 impl State {
     /// Acts on a symptom. `address` is set if the server is not a process of this worker.

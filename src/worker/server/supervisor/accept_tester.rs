@@ -14,7 +14,7 @@ use super::watched::{ListeningProcess, LoadingTemplate, WatchedServer};
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Debugged, clock};
 use crate::worker::crashes::Ending;
-use crate::worker::server::shared::debugger::LOOK_EVERY;
+use crate::worker::process::debugger::LOOK_EVERY;
 use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::{Context, Launch, ServerEvent};
 

@@ -11,7 +11,7 @@ use zhit_core::protocol::message::Channel;
 use crate::sync;
 use crate::term::log::{self, SERVER_OUTPUT};
 use crate::worker::handler::OutputPipe;
-use crate::worker::server::shared::last_output::{LastOutput, SharedLastOutput};
+use crate::worker::process::last_output::{LastOutput, SharedLastOutput};
 
 /// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain
 /// output forwards them in pieces.

@@ -14,7 +14,7 @@ use crate::layout::{Handler, ServerSource};
 use crate::os::{MappedWords, clock};
 use crate::runtime::state::WorkerFile;
 use crate::worker::handler;
-use crate::worker::server::loan::LoanMemory;
+use crate::worker::process::memory::LoanMemory;
 use crate::worker::server::shared::{Context, Launch, Origin, ServerEvent, Servers};
 
 pub(super) struct Launcher {

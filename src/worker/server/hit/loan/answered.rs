@@ -12,8 +12,8 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::MethodWork;
 
-use super::memory::{LINES, SlotMemory, TIME_WORDS};
-use crate::worker::server::hit::calls::Call;
+use crate::worker::process::calls::Call;
+use crate::worker::process::memory::{LINES, SlotMemory, TIME_WORDS};
 
 /// The maximum number of bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
@@ -164,7 +164,7 @@ const fn possible(bytes: u64, micros: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::worker::server::hit::loan::memory::tests::{finish, page};
+    use crate::worker::process::memory::tests::{finish, page};
 
     const LENT_AT: Moment = Moment::from_micros(1_000_000);
     const NOW: Moment = Moment::from_micros(2_000_000);

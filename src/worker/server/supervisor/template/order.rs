@@ -17,7 +17,7 @@ use crate::os::spawn::{KEEPER_VARIABLE, LENDING_VARIABLE};
 use crate::sandbox::{Home, Role, SandboxEntry};
 use crate::worker::crashes::Program;
 use crate::worker::handler::GroupLeader;
-use crate::worker::server::hit::loan::LoanMemory;
+use crate::worker::process::memory::LoanMemory;
 use crate::worker::server::shared::Context;
 use crate::worker::server::supervisor::channel::Channel;
 use crate::worker::server::supervisor::output::ServerOutput;

@@ -13,9 +13,9 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::Progress;
 
+use super::calls::Calls;
+use super::crash::Crash;
 use crate::os::MappedWords;
-use crate::worker::crashes::Crash;
-use crate::worker::server::hit::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
 const _: () = assert!(PAGE_WORDS * 8 == 4800, "`_SLOT_BYTES` in server.py");
@@ -46,7 +46,7 @@ const TOTAL: usize = 6;
 const TOTALS: usize = 8;
 /// The last requests.
 const REQUESTS: usize = 11;
-pub(super) const LINES: usize = 64;
+pub(crate) const LINES: usize = 64;
 const LINE_WORDS: usize = 6;
 const TEXT: usize = 395;
 /// How often the thread has reported progress.
@@ -54,7 +54,7 @@ const REPORTS: usize = 510;
 const THREAD: usize = 511;
 /// The times of all the slot's requests: the count in each histogram bucket, followed by their sum in microseconds.
 const TIMES: usize = 512;
-pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
+pub(crate) const TIME_WORDS: usize = REQUEST_TIMES + 1;
 /// The last failure: the state word at the time of the failed request, followed by the start of the failure message.
 const FAILURE: usize = TIMES + TIME_WORDS;
 
@@ -147,7 +147,7 @@ impl LoanMemory {
     }
 
     /// Returns a slot's page, and the initial state word for a new loan.
-    pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, LoanStateWord) {
+    pub(crate) fn begin_loan(&self, slot: u32) -> (SlotMemory, LoanStateWord) {
         let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
         let word = LoanStateWord::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
         for index in BEGAN..=TOTAL {
@@ -162,26 +162,26 @@ impl LoanMemory {
 
 /// The page of a slot. The server can write anything into it.
 #[derive(Debug)]
-pub(super) struct SlotMemory(MappedWords);
+pub(crate) struct SlotMemory(MappedWords);
 
 impl SlotMemory {
-    pub(super) fn word(&self) -> LoanStateWord {
+    pub(crate) fn word(&self) -> LoanStateWord {
         self.0.load(WORD).into()
     }
 
     /// Replaces the word, unless the thread changed it first.
-    pub(super) fn replace(&self, from: LoanStateWord, to: LoanStateWord) -> bool {
+    pub(crate) fn replace(&self, from: LoanStateWord, to: LoanStateWord) -> bool {
         self.0.replace(WORD, from.into(), to.into())
     }
 
     /// Ends a loan whose state word is invalid, and returns that word.
-    pub(super) fn clear(&self) -> LoanStateWord {
+    pub(crate) fn clear(&self) -> LoanStateWord {
         let word = self.word();
         self.0.store(WORD, word.with(Phase::Over).into());
         word
     }
 
-    pub(super) fn times(&self) -> RequestTimes {
+    pub(crate) fn times(&self) -> RequestTimes {
         let time = |index| Moment::from_micros(self.0.load(index));
         RequestTimes {
             began: time(BEGAN),
@@ -190,11 +190,11 @@ impl SlotMemory {
     }
 
     /// Bytes of the current request and its reply so far.
-    pub(super) fn bytes(&self) -> (u64, u64) {
+    pub(crate) fn bytes(&self) -> (u64, u64) {
         (self.0.load(BYTES_IN), self.0.load(BYTES_OUT))
     }
 
-    pub(super) fn moved(&self) -> Activity {
+    pub(crate) fn moved(&self) -> Activity {
         let (bytes_in, bytes_out) = self.bytes();
         Activity {
             input: bytes_in,
@@ -204,18 +204,18 @@ impl SlotMemory {
 
     /// The bytes of all the slot's requests and replies, and the number of failed requests. Only requests that the
     /// thread answered directly are counted.
-    pub(super) fn totals(&self) -> [u64; 3] {
+    pub(crate) fn totals(&self) -> [u64; 3] {
         [0, 1, 2].map(|index| self.0.load(TOTALS + index))
     }
 
     /// The histogram of these requests, and the sum of their times.
-    pub(super) fn histogram(&self) -> [u64; TIME_WORDS] {
+    pub(crate) fn histogram(&self) -> [u64; TIME_WORDS] {
         std::array::from_fn(|index| self.0.load(TIMES + index))
     }
 
     /// The entry for a recent request, if its state word `is_wanted`. It consists of that word, the start and end
     /// times, the bytes in and out, and the code. Returns `None` if the thread is still writing the entry.
-    pub(super) fn line(
+    pub(crate) fn line(
         &self,
         place: usize,
         is_wanted: impl Fn(LoanStateWord) -> bool,
@@ -228,7 +228,7 @@ impl SlotMemory {
     }
 
     /// The progress of the current request, if the server has reported any.
-    pub(super) fn progress(&self, word: LoanStateWord) -> Option<Progress> {
+    pub(crate) fn progress(&self, word: LoanStateWord) -> Option<Progress> {
         let (done, total) = (self.0.load(DONE), self.0.load(TOTAL));
         if word.phase <= Phase::Idle || (done, total) == (0, 0) {
             return None;
@@ -238,7 +238,7 @@ impl SlotMemory {
     }
 
     /// The start of the failure message for this word's request; `None` if a later failure has overwritten it.
-    pub(super) fn failure(&self, word: LoanStateWord) -> Option<String> {
+    pub(crate) fn failure(&self, word: LoanStateWord) -> Option<String> {
         let stored = self.0.load(FAILURE);
         let LoanStateWord { loan, request, .. } = stored.into();
         if loan != word.loan || request != word.request {
@@ -266,7 +266,7 @@ impl Drop for SlotMemory {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
     #[test]
@@ -279,12 +279,12 @@ pub(super) mod tests {
     }
 
     /// The page of a slot that has served nothing.
-    pub(in crate::worker::server::hit::loan) fn page() -> SlotMemory {
+    pub(crate) fn page() -> SlotMemory {
         SlotMemory((0..PAGE_WORDS).map(|_| 0).collect())
     }
 
     /// Lets the thread of this slot begin a request, and return the connection at once.
-    pub(in crate::worker::server::hit::loan) fn begin_and_give_back(memory: &LoanMemory, request: u64, began: Moment) {
+    pub(crate) fn begin_and_give_back(memory: &LoanMemory, request: u64, began: Moment) {
         let page = memory.words.part(PAGE_WORDS, PAGE_WORDS);
         page.store(BEGAN, began.as_micros());
         let word = LoanStateWord {
@@ -296,12 +296,7 @@ pub(super) mod tests {
     }
 
     /// Writes a finished request as `zhit.h` does: when it began and ended, its bytes in and out, and its code.
-    pub(in crate::worker::server::hit::loan) fn finish(
-        page: &SlotMemory,
-        word: LoanStateWord,
-        request: u64,
-        line: [u64; 5],
-    ) {
+    pub(crate) fn finish(page: &SlotMemory, word: LoanStateWord, request: u64, line: [u64; 5]) {
         const FINISHED: usize = 7;
         let (words, [.., bytes_in, bytes_out, code]) = (&page.0, line);
         let word = LoanStateWord {

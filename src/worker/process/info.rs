@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use zhit_core::protocol::{Moment, Status};
 
+use super::crash::Crash;
 use super::debugger::Debugger;
+use super::hang::Hang;
 use super::last_output::{OutputUser, SharedLastOutput};
+use super::memory::LoanMemory;
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
 use crate::sync;
-use crate::worker::crashes::{Crash, Hang};
 use crate::worker::handler::MemoryGuard;
-use crate::worker::server::hit::loan::LoanMemory;
 
 pub(crate) struct ProcessInfo {
     pub(crate) pid: u32,
