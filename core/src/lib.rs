@@ -17,6 +17,7 @@ pub mod fleet;
 pub mod leadership;
 pub mod passed_connection;
 pub mod slot;
+pub mod stack_reading;
 pub mod wait_limit;
 
 pub mod lender;

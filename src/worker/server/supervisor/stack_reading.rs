@@ -1,0 +1,138 @@
+//! Keeps a crashed or hung process stopped while a debugger reads its stacks, and then ends it, as
+//! [`zhit_core::stack_reading`] decides.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
+
+use rustix::process::Signal;
+use signal_hook::SigId;
+use signal_hook::consts::SIGCHLD;
+use signal_hook::low_level::{pipe, unregister};
+use zhit_core::protocol::Moment;
+use zhit_core::stack_reading::{Action, Facts, FatalSignal};
+
+use super::process::SupervisedProcess;
+use crate::os::{is_dumping_core, signal_other_threads};
+use crate::worker::crashes::{CrashReports, Ending, Program};
+use crate::worker::handler::GroupLeader;
+use crate::worker::process::info::ProcessInfo;
+
+/// The parts of a supervised process that answer the machine's questions.
+struct Observed<'a> {
+    leader: &'a GroupLeader,
+    info: &'a ProcessInfo,
+    program: &'a Program,
+    ending: Ending,
+    reports: &'a CrashReports,
+}
+
+impl Facts for Observed<'_> {
+    fn crash(&self) -> Option<FatalSignal> {
+        self.info.crash().map(|crash| FatalSignal {
+            number: crash.signal,
+            thread_id: crash.thread_id,
+        })
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.leader.stopping_signal().is_some()
+    }
+
+    fn is_read(&self) -> bool {
+        self.info.live_stacks.get().is_some()
+    }
+
+    fn would_replace_core_file(&self) -> bool {
+        self.reports.would_replace_core_file(self.info, self.program)
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.ending == Ending::Aborted
+    }
+
+    fn is_dumping_core(&self) -> bool {
+        is_dumping_core(self.info.pid)
+    }
+}
+
+/// Advances the reading of a process that has not exited.
+pub(super) fn observe(process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
+    let observed = Observed {
+        leader: &process.leader,
+        info: &process.info,
+        program: &process.program,
+        ending: process.ending,
+        reports,
+    };
+    if let Some(action) = process.stack_reading.observe(now, &observed) {
+        perform(action, process, reports, now);
+    }
+}
+
+/// Stops a crashed or hung process and begins to read its stacks, or else lets it end with a core file.
+pub(super) fn begin(process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
+    let info = &process.info;
+    process.program.update(info.pid);
+    let stop = || {
+        info.debugger.ignore();
+        process.leader.signal_leader(Signal::STOP);
+    };
+    if reports.read_live_stacks(info, &process.program, stop) {
+        process.stack_reading.on_debugger_started(now);
+    } else {
+        let action = process.stack_reading.on_left_to_core_file(now);
+        perform(action, process, reports, now);
+    }
+}
+
+fn perform(action: Action, process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
+    match action {
+        Action::BeginReading => begin(process, reports, now),
+        Action::Continue => process.leader.signal_leader(Signal::CONT),
+        Action::Abort => process.leader.abort(),
+        Action::LetDie(crash) => let_die(process, reports, crash),
+        Action::Kill => process.leader.signal(Signal::KILL),
+    }
+}
+
+fn let_die(process: &SupervisedProcess, reports: &CrashReports, crash: Option<FatalSignal>) {
+    let info = &process.info;
+    if info.live_stacks.get().is_some_and(Result::is_ok) {
+        reports.forgo_core_file(info, &process.program);
+    }
+    if let Some(crash) = crash {
+        signal_other_threads(info.pid, crash.thread_id, crash.number);
+        process.leader.signal_leader(Signal::CONT);
+    } else {
+        process.leader.abort();
+    }
+}
+
+/// Becomes readable when a child stops, which its pidfd does not show.
+pub(super) struct Stops(UnixStream, SigId);
+
+impl Stops {
+    pub(super) fn new() -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        Ok(Self(ours, pipe::register(SIGCHLD, theirs)?))
+    }
+
+    /// Call this before looking at the processes, so that no stop is missed.
+    pub(super) fn drain(&self) {
+        let _ = rustix::io::read(&self.0, &mut [0; 256]);
+    }
+}
+
+impl AsFd for Stops {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+impl Drop for Stops {
+    fn drop(&mut self) {
+        unregister(self.1);
+    }
+}
