@@ -15,27 +15,27 @@ use crate::os::{Waker, clock, signals};
 use crate::sync;
 use crate::worker::process::info::ProcessInfo;
 
-/// A worker's debuggers may hold dying processes for about this many seconds within [`BUDGET_PERIOD`]. They delay the
+/// A worker's debuggers may read dying processes for about this many seconds within [`BUDGET_PERIOD`]. They delay the
 /// next server, and need memory.
-const HELD_SECONDS_MAX: usize = 10;
+const READING_SECONDS_MAX: usize = 10;
 const BUDGET_PERIOD: Duration = Duration::from_secs(60);
 
 const OVER_BUDGET: &str = "zhit has spent its time for reading stacks in the last minute, so see the earlier reports";
 
-/// The recent holds, with one entry for each second that a hold has begun.
+/// The recent readings, with one entry for each second that a reading has begun.
 #[derive(Debug, Default)]
 struct Budget(Vec<Moment>);
 
 impl Budget {
-    /// Charges the first second of a hold. Returns false if no time is left.
-    fn begin_hold(&mut self, now: Moment) -> bool {
+    /// Charges the first second of a reading. Returns false if no time is left.
+    fn begin_reading(&mut self, now: Moment) -> bool {
         self.0.retain(|at| now.since(*at) < BUDGET_PERIOD);
-        let has_time = self.0.len() < HELD_SECONDS_MAX;
+        let has_time = self.0.len() < READING_SECONDS_MAX;
         self.0.extend(has_time.then_some(now));
         has_time
     }
 
-    fn on_hold_ended(&mut self, began: Moment, now: Moment) {
+    fn on_reading_ended(&mut self, began: Moment, now: Moment) {
         self.0.extend((0..now.since(began).as_secs()).map(|_| now));
     }
 }
@@ -59,7 +59,7 @@ impl LiveReader {
         }
         let obstacle = if !stacks::has_debugger() {
             stacks::NO_DEBUGGER
-        } else if sync::lock(&self.budget).begin_hold(clock::now()) {
+        } else if sync::lock(&self.budget).begin_reading(clock::now()) {
             return true;
         } else {
             OVER_BUDGET
@@ -72,7 +72,7 @@ impl LiveReader {
     pub(super) fn read(&self, process: &Arc<ProcessInfo>, dying: &Dying<'_>, waker: &Waker) {
         // /proc does not show whether a process of root has used `PR_SET_DUMPABLE`. Assume so unless the user opted in.
         let may_be_forbidden = !process.has_live_stacks && geteuid().is_root();
-        let subject = Subject::Held {
+        let subject = Subject::Stopped {
             pid: process.pid,
             hides_values: dying.is_forbidden || may_be_forbidden,
         };
@@ -80,7 +80,7 @@ impl LiveReader {
         let read = move || {
             let began = clock::now();
             let stacks = stacks::read(&subject, None);
-            sync::lock(&budget).on_hold_ended(began, clock::now());
+            sync::lock(&budget).on_reading_ended(began, clock::now());
             let _ = info.live_stacks.set(stacks);
             their_waker.wake();
         };
@@ -96,12 +96,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holds_get_ten_seconds_in_a_minute() {
+    fn readings_get_ten_seconds_in_a_minute() {
         let (mut budget, start) = (Budget::default(), Moment::ZERO);
-        assert!(budget.begin_hold(start));
+        assert!(budget.begin_reading(start));
         let now = start + Duration::from_millis(7500);
-        budget.on_hold_ended(start, now);
-        assert_eq!([(); 3].map(|()| budget.begin_hold(now)), [true, true, false]);
-        assert!(budget.begin_hold(now + BUDGET_PERIOD));
+        budget.on_reading_ended(start, now);
+        assert_eq!([(); 3].map(|()| budget.begin_reading(now)), [true, true, false]);
+        assert!(budget.begin_reading(now + BUDGET_PERIOD));
     }
 }

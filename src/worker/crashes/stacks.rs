@@ -44,7 +44,7 @@ pub(super) enum Subject {
     Process { pid: u32, start_ticks: u64 },
     /// The stacks of a dying process, which must remain stopped. If core files are forbidden, the values of arguments
     /// may be secret.
-    Held { pid: u32, hides_values: bool },
+    Stopped { pid: u32, hides_values: bool },
     /// The stacks in the core file of a crashed process.
     Core { program: PathBuf, file: PathBuf },
 }
@@ -86,7 +86,7 @@ fn judge(subject: &Subject, result: Result<&str, String>, output: String) -> Res
             let quoted: String = words.chars().take(QUOTED_CHARS_MAX).collect();
             let fix = match subject {
                 Subject::Core { .. } => "the core file may be truncated",
-                Subject::Process { .. } | Subject::Held { .. } => "check that it may use ptrace",
+                Subject::Process { .. } | Subject::Stopped { .. } => "check that it may use ptrace",
             };
             Err(format!("{tool} printed no frame (\"{quoted}\"); {fix}"))
         }
@@ -103,7 +103,7 @@ fn run_first_tool(subject: &Subject, sandbox: Option<&ServerSandbox>, output: &F
         }
     }
     let longest = match subject {
-        Subject::Process { .. } | Subject::Held { .. } => PROCESS_MAX,
+        Subject::Process { .. } | Subject::Stopped { .. } => PROCESS_MAX,
         Subject::Core { .. } => CORE_FILE_MAX,
     };
     for (name, mut command) in TOOLS.into_iter().zip([gdb(subject), eu_stack(subject)]) {
@@ -150,12 +150,12 @@ fn run(
 fn gdb(subject: &Subject) -> Command {
     let mut command = Command::new("gdb");
     let stacks = format!("thread apply all -ascending backtrace {FRAMES_MAX}");
-    if matches!(subject, Subject::Held { hides_values: true, .. }) {
+    if matches!(subject, Subject::Stopped { hides_values: true, .. }) {
         command.args(["-iex", "set print frame-arguments none"]);
     }
     command.args(["-nx", "-batch", "-ex", &stacks]);
     match subject {
-        Subject::Process { pid, .. } | Subject::Held { pid, .. } => command.args(["-p", &pid.to_string()]),
+        Subject::Process { pid, .. } | Subject::Stopped { pid, .. } => command.args(["-p", &pid.to_string()]),
         Subject::Core { program, file } => command.arg(program).arg(file),
     };
     command
@@ -165,7 +165,7 @@ fn eu_stack(subject: &Subject) -> Command {
     let mut command = Command::new("eu-stack");
     command.args(["-n", FRAMES_MAX]);
     match subject {
-        Subject::Process { pid, .. } | Subject::Held { pid, .. } => command.args(["-p", &pid.to_string()]),
+        Subject::Process { pid, .. } | Subject::Stopped { pid, .. } => command.args(["-p", &pid.to_string()]),
         Subject::Core { program, file } => command.arg("-e").arg(program).arg("--core").arg(file),
     };
     command

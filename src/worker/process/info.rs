@@ -45,7 +45,7 @@ pub(crate) struct ProcessInfo {
     pub(crate) is_crash_counted: AtomicBool,
     /// The deadline for reading its stacks, or the time when the last read finished.
     read_until: Mutex<Option<Moment>>,
-    /// The stacks that were read while it was held before its end, or why that failed.
+    /// The stacks that were read while it was stopped before its end, or why that failed.
     pub(crate) live_stacks: OnceLock<Result<String, String>>,
     /// Its exit status, and a description for messages.
     pub(crate) end: OnceLock<(Status, String)>,
@@ -82,11 +82,11 @@ impl ProcessInfo {
     }
 
     /// With `--live-stacks`, lets `zhit.h` stop the process at a fatal signal, or forbids that.
-    pub(crate) fn allow_hold(&self, is_allowed: bool) {
+    pub(crate) fn allow_stop(&self, is_allowed: bool) {
         if self.has_live_stacks
             && let Some(memory) = &self.memory
         {
-            memory.allow_hold(is_allowed.then_some(self.pid));
+            memory.allow_stop(is_allowed.then_some(self.pid));
         }
     }
 

@@ -29,7 +29,7 @@ const RETIRES: usize = 2;
 /// This word holds the byte offset of the calls section.
 const CALLS: usize = 3;
 /// The process that may stop itself at a fatal signal. The words of a [`Crash`] follow (`zhit_crash_` in `zhit.h`).
-const MAY_HOLD: usize = 4;
+const MAY_STOP: usize = 4;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -108,13 +108,13 @@ impl LoanMemory {
     }
 
     /// Lets this process stop itself at a fatal signal. With `None`, no process may.
-    pub fn allow_hold(&self, pid: Option<u32>) {
-        self.words.store(MAY_HOLD, pid.unwrap_or(0).into());
+    pub fn allow_stop(&self, pid: Option<u32>) {
+        self.words.store(MAY_STOP, pid.unwrap_or(0).into());
     }
 
     /// The fatal signal that the server has announced.
     pub(crate) fn crash(&self) -> Option<Crash> {
-        let word = |index| self.words.load(MAY_HOLD + index);
+        let word = |index| self.words.load(MAY_STOP + index);
         // The server writes the signal last.
         let signal = i32::try_from(word(1)).ok().filter(|signal| *signal != 0)?;
         Some(Crash {

@@ -269,7 +269,7 @@ fn a_file_may_be_replaced_before_the_debugger_opens_it() {
 }
 
 #[test]
-fn a_held_server_waits_if_its_file_would_replace_one_that_is_needed() {
+fn a_stopped_server_waits_if_its_file_would_replace_one_that_is_needed() {
     let (bench, own) = (Bench::new("core", false, None), std::process::id());
     let waits = |pid| bench.files.would_replace_other_on(&bench.system, pid, &bench.start());
     assert!(bench.expects(own, 0));
