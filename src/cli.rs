@@ -299,7 +299,7 @@ enum CommandArgs {
     /// No zhit process exits, no running Hit is interrupted, and private pools reload only if --pool names them.
     ///
     /// zhit prints each process's outcome; see docs/trials.md for how new servers take over. The exit code is 3 if a
-    /// process refuses the reload or exceeds --wait, which stops the rollout, or runs an older release.
+    /// process refuses the reload or exceeds --wait, which stops the rollout.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///

@@ -63,8 +63,8 @@ pub(super) struct ClientArgs {
     fail_fast: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
-    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a
-    /// --pool without real traffic.
+    /// The exit code is 1 if a reply differs, if the recording is incomplete, or if the request that crashed or hung
+    /// does so again or does not run. The requests run again, so use a --pool without real traffic.
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
