@@ -17,7 +17,7 @@ COMMANDS = (
     "packaging/check-dependencies",
     "packaging/check-packages",
     "packaging/release",
-    "tests/run_tests_of_earlier_releases.py",
+    "tests/replay_previous_release.py",
 )
 COMMAND = """#!/bin/sh
 echo "$0 $*" >>"$LEDGER"
@@ -28,7 +28,7 @@ case "$0 $*" in
 esac
 """
 TIER = ["python39", "python314", "python314t", "python315", "python-modes", "search", "release-rest"]
-RUST, BUILD, REPLAY = ["oldest-rust", "analysis", "fuzzing"], ["packages", "install"], ["previous", "older"]
+RUST, BUILD, REPLAY = ["oldest-rust", "analysis", "fuzzing"], ["packages", "install"], ["previous"]
 
 
 class Checkout:
@@ -92,14 +92,15 @@ def test_a_change_repeats_only_the_stages_that_depend_on_it(checkout):
     checkout.commit()
     without_search = [name for name in TIER if name != "search"]
     for path, due in {
-        "CHANGELOG.md": [],
+        "CHANGELOG.md": REPLAY,
+        "CONTRIBUTING.md": [],
         "benches/results.json": [],
         "benches/ratios.py": without_search[:-1],
         "docs/c.md": [*BUILD, *without_search],
         "tests/python/test_jobs.py": without_search,
         "tests/simulation/search.rs": [*RUST, "search", "release-rest"],
         "tests/features/test_exits.py": ["release-rest"],
-        "tests/run_tests_of_earlier_releases.py": REPLAY,
+        "tests/replay_previous_release.py": REPLAY,
         "python/zhit/pool.py": [*BUILD, *REPLAY, *without_search],
         "libraries/c/zhit.h": [*RUST, *BUILD, *REPLAY, *without_search],
         "src/worker/crashes.rs": [*RUST, *BUILD, *REPLAY, *without_search],

@@ -61,6 +61,12 @@ def cache(name: str) -> Path:
     return folder
 
 
+def previous_release() -> tuple[str, str]:
+    """Returns the number and the commit of the release with which this one must work."""
+    number, commit = (ROOT / "tests/commit-of-previous-release").read_text().splitlines()[-1].split()
+    return number, commit
+
+
 @functools.cache
 def missing(need: Word) -> str:
     """Returns the reason why this need is not met, or an empty string. tests/support/has lists the needs."""
