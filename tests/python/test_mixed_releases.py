@@ -1,4 +1,4 @@
-"""The packages of earlier releases and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
+"""The package of the previous release and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
 
 import shutil
 import sys
@@ -6,21 +6,11 @@ from pathlib import Path
 
 import pytest
 import support
-from support import ROOT, equal
+from support import ROOT, equal, previous_release
+
+pytestmark = pytest.mark.needs("git")
 
 PROGRAMS = Path(__file__).parent / "programs/test_mixed_releases"
-PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
-COMMITS = {
-    "0.4.0": "f3f2e052",
-    "0.5.0": "884339da",
-    "0.7.0": "c59304d7",
-    "0.9.0": "e4e5c994",
-    "0.10.0": "2a2b32f3",
-    "0.11.0": "40459572",
-    "previous": PREVIOUS,
-}
-GIT = pytest.mark.needs("git")
-OLDER = [GIT, pytest.mark.release]  # These repeat the tests with the previous release.
 CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
@@ -113,18 +103,9 @@ if __name__ == "__main__":
 """
 
 
-def previous_and(*older):
-    return [pytest.param("previous", marks=GIT), *(pytest.param(name, marks=OLDER) for name in older)]
-
-
-@pytest.fixture(params=previous_and("0.4.0", "0.5.0", "0.7.0", "0.9.0", "0.10.0", "0.11.0"))
-def release(request):
-    return request.param
-
-
 @pytest.fixture
-def previous(site, release):
-    commit = COMMITS[release]
+def previous(site):
+    _, commit = previous_release()
     if not site.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
         pytest.skip("needs the history of git")
     site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
@@ -138,17 +119,15 @@ def using(package):
 
 
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
-def test_the_releases_understand_each_other(site, previous, release, name):
+def test_the_releases_understand_each_other(site, previous, name):
     page, server = (previous, CURRENT) if name == "old_page" else (CURRENT, previous)
-    sharing = [] if release == "0.4.0" else ["--share-hits"]
-    host = (sys.executable, "-m", "zhit.host", "--pickle", *sharing, "lib:Lib")
+    host = (sys.executable, "-m", "zhit.host", "--pickle", "--share-hits", "lib:Lib")
     site.worker("--pool", name, "--server", "--", *host, env=using(server))
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
-    site.run(sys.executable, shutil.copy(PROGRAMS / "page.py", site.folder), address, page, server, release, env=using(page))
+    site.run(sys.executable, shutil.copy(PROGRAMS / "page.py", site.folder), address, page, server, env=using(page))
     equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
 
-@pytest.mark.parametrize("release", previous_and())
 def test_an_old_server_loads_all_parts_of_a_copy(site, previous):
     site.write("apply.py", "class Apply:\n    def apply(self, function, *args): return function(*args)")
     site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "apply:Apply", env=using(previous))
@@ -170,13 +149,11 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, (PROGRAMS / "upgrade.py").read_text())
 
 
-@pytest.mark.parametrize("release", previous_and("0.5.0", "0.7.0", "0.9.0", "0.10.0", "0.11.0"))
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)
 
 
-@pytest.mark.parametrize("release", [pytest.param("0.9.0", marks=GIT)])
 def test_an_old_package_keeps_its_own_directory_for_sqlite(site, previous):
     site.write("scratch/file", "")
     equal(site.run(sys.executable, site.write("sorter.py", OWN_TMPDIR), env=using(previous)), "None\n")

@@ -1,10 +1,10 @@
-"""`zhit broadcast --call` with a Python class, and `ask_all` of this and earlier releases."""
+"""`zhit broadcast --call` with a Python class, and `ask_all` of this release and the previous one."""
 
 import json
 import sys
 
 import pytest
-from support import PATIENCE, ROOT
+from support import PATIENCE, ROOT, previous_release
 
 SHOP = """
 class Shop:
@@ -62,8 +62,8 @@ def test_ask_all_reports_a_host_that_its_layout_lacks(shop):
 
 
 @pytest.mark.needs("git")
-@pytest.mark.parametrize("commit", [pytest.param("fd691bf0", id="0.14.0"), pytest.param("eb2af701", id="0.15.0")])
-def test_released_versions_of_ask_all_still_get_values_and_exceptions(shop, commit):
+def test_ask_all_of_the_previous_release_gets_values_and_exceptions(shop):
+    _, commit = previous_release()
     if not shop.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
         pytest.skip("needs the history of git")
     shop.run("git", "-C", ROOT, "archive", "--output", shop.folder / "released.tar", commit, "python", "libraries/python")

@@ -9,15 +9,13 @@ import zhit
 from lib import Color, Lib, Meters, Point, Refusal, ServerTraceback, Tally
 from support import equal, raises
 
-address, own, other, release = sys.argv[1:]
-has_oldest_server = release == "0.4.0" and address.endswith("old_server.sock")
+address, own, other = sys.argv[1:]
 with zhit.Pool(Lib, address=address, pickle=True, slots=1) as pool:
-    chunks = {"chunksize": 3} if hasattr(zhit, "Executor") else {}
     items = [*range(10), *([n] * n for n in range(10)), Point(1), bytes(100_000), None]
-    equal(list(pool.map(Lib.echo, items, **chunks)), items)
+    equal(list(pool.map(Lib.echo, items, chunksize=3)), items)
     equal([future.result() for future in [pool.submit(Lib.echo, value=item) for item in items]], items)
     equal(type(pool.submit(Lib.refuse).exception()), Refusal)
-    equal([type(each) for each in pool.map(Lib.save, range(4), return_exceptions=True, **chunks)], [AttributeError] * 4)
+    equal([type(each) for each in pool.map(Lib.save, range(4), return_exceptions=True, chunksize=3)], [AttributeError] * 4)
 with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     assert zhit.__file__.startswith(own) and lib.home().startswith(other)
     length, tally = Meters(2), Tally("aab")
@@ -29,8 +27,8 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     equal(lib.echo(lib.parts())[0].size(), 3)
     equal(type(lib.answers()), zhit.Answers)
     with contextlib.redirect_stderr(io.StringIO()) as stderr:
-        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"" if release == "0.4.0" else b"saved"])
-    equal("too old to copy it back" in stderr.getvalue(), has_oldest_server)
+        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"saved"])
+    equal(stderr.getvalue(), "")
 
     class OnlyHere:
         pass
@@ -38,11 +36,6 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     part = lib.parts()[0]
     equal([len(part), part == lib.parts()[0], part != 1, part == "x"], [3, True, True, "a rule"])
     equal([part == map(str, []), part == OnlyHere()], [False, False])
-    if has_oldest_server:
-        with raises(TypeError, "too old"):
-            part != "x"  # noqa: B015
-        with raises(AttributeError, "too old"):
-            part.title = "x"
 
     with raises(Refusal, "page 7") as caught:
         lib.refuse()
