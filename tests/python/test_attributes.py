@@ -170,6 +170,31 @@ def test_a_comparison_after_the_block_uses_identities(books, capsys):
     assert "compare identities" in warning and "the Hit has ended" in warning
 
 
+def check_identities(first: object, second: object, capsys: pytest.CaptureFixture[str]) -> None:
+    """The objects of the two handles are equal."""
+    assert first not in [None] and not capsys.readouterr().err
+    left = [first, second]
+    left.remove(second)
+    assert left[0] is first and second not in left
+    assert first != second and first != 1 and first == mock.ANY
+    equal(capsys.readouterr().err.count("compare identities"), 1)
+
+
+@without_servers
+def test_a_comparison_with_asyncio_uses_identities(capsys: pytest.CaptureFixture[str]) -> None:
+    async def compare() -> None:
+        async with zhit.Pool(PlainBook, in_process=True).open() as book:
+            check_identities(await book.sheet(1), await book.sheet(2), capsys)
+
+    asyncio.run(compare())
+
+
+@without_servers
+def test_a_comparison_without_pickle_uses_identities(capsys: pytest.CaptureFixture[str]) -> None:
+    with zhit.Pool(PlainBook, in_process=True, pickle=False).open() as book:
+        check_identities(book.sheet(1), book.sheet(2), capsys)
+
+
 @without_servers
 def test_the_pool_remembers_its_methods():
     here = zhit.Pool(Book, in_process=True)

@@ -1,6 +1,7 @@
 """`zhit.Executor` replaces a `ProcessPoolExecutor`. Functions and classes of the script reach its servers, and those of a `Pool`."""
 
 import concurrent.futures
+import functools
 import importlib
 import itertools
 import os
@@ -221,6 +222,23 @@ def test_map_starts_no_job_for_a_submit_that_wraps(here, wrap, chunksize, first)
         equal([future.result(PATIENCE) for future in futures], [first])
         del executor.submit
         equal(executor.submit(abs, -5).result(), 5)
+
+
+@pytest.mark.parametrize(
+    "assigned",
+    [
+        pytest.param(lambda submit, name, *job: submit(*job), id="named"),
+        pytest.param(lambda submit, *job: submit(*job).result(), id="blocking"),
+        pytest.param(lambda submit, *job: submit(*job, base=16), id="keyword"),
+        pytest.param(lambda submit, fn, *args: submit(lambda: ("timed", fn(*args))), id="wrapped"),
+        pytest.param(lambda submit, *job: concurrent.futures.Future(), id="deferred"),
+    ],
+)
+def test_map_ignores_an_assigned_submit_that_has_another_meaning(here, assigned):
+    for chunksize in 1, 2:
+        with zhit.Executor(1) as executor:
+            executor.submit = functools.partial(assigned, executor.submit)
+            equal(list(executor.map(int, ["10", "11", "12"], chunksize=chunksize, timeout=PATIENCE)), [10, 11, 12])
 
 
 def test_a_submit_that_watches_map_starts_its_own_job_first(here):

@@ -2,6 +2,7 @@
 
 import copy
 import importlib
+import json
 import logging
 import logging.handlers
 import pickle
@@ -12,7 +13,7 @@ import threading
 
 import pytest
 import zhit
-from support import PATIENCE, equal
+from support import PATIENCE, equal, raises
 from zhit._caller import log_arguments, observers
 
 SEEDS = 300
@@ -385,3 +386,89 @@ def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):
     equal(lines, ["WARNING got Box(size='hunter2')"])
     assert "received only the text of a record" in capsys.readouterr().err
     logger.filters.clear()
+
+
+@pytest.fixture
+def log(lib):
+    """The caller's logger `plain.part`, without filters or handlers."""
+    yield (logger := lib.prepare("plain", []))
+    logger.filters.clear()
+    logger.handlers.clear()
+
+
+def warn(page, arguments):
+    page.run(f"import pathlib; logging.getLogger('plain.part').warning({arguments})")
+
+
+def test_a_filter_hides_a_secret_in_the_formatted_message(lib, page, log):
+    def hide(record):
+        record.msg = record.msg.replace(lib.SECRET, "***")
+        return True
+
+    lines = lib.Lines(log).lines
+    log.addFilter(hide)
+    warn(page, "'login %s', {'password': SECRET}")
+    equal(lines, ["WARNING login {'password': '***'}"])
+
+
+def test_a_filter_hides_a_secret_in_an_object_that_became_text(lib, page, log):
+    def hide(record):
+        record.args = tuple(each.replace(lib.SECRET, "***") if isinstance(each, str) else each for each in record.args)
+        record.msg = record.msg.replace(lib.SECRET, "***")
+        return True
+
+    lines = lib.Lines(log).lines
+    log.addFilter(hide)
+    warn(page, "'read %s', pathlib.PurePosixPath(SECRET)")
+    equal(lines, ["WARNING read ***"])
+
+
+def test_a_handler_gets_the_formatted_message_and_no_arguments(page, log):
+    seen, handler = [], logging.Handler()
+    handler.emit = lambda record: seen.append(json.dumps([record.msg, record.args]))
+    log.addHandler(handler)
+    warn(page, "'read %s', pathlib.PurePosixPath('a.pdf')")
+    equal(seen, ['["read a.pdf", []]'])
+
+
+@pytest.mark.parametrize("owner", ["logger", "handler"])
+@pytest.mark.parametrize(
+    "read",
+    [
+        pytest.param(lambda record: record.args, id="args"),
+        pytest.param(lambda record: copy.deepcopy(record).args, id="copy"),
+        pytest.param(lambda record: type(record.msg), id="msg"),
+        pytest.param(lambda record: pickle.dumps(vars(record)["args"]), id="dict"),
+    ],
+)
+def test_a_handler_behind_a_filter_gets_no_arguments(page, log, owner, read):
+    seen, handler = [], logging.Handler()
+    handler.emit = lambda record: seen.append(read(record))
+    log.addHandler(handler)
+    (log if owner == "logger" else handler).addFilter(lambda record: True)
+    warn(page, "'hello %(user)s', {'user': 'ann', 'password': SECRET}")
+    equal(seen, [read(logging.makeLogRecord({"msg": "hello ann"}))])
+
+
+def test_a_filter_of_a_later_handler_repeats_no_line(page, log):
+    lines = []
+    for name in "abc":
+        log.addHandler(handler := logging.Handler())
+        handler.emit = lambda record, name=name: lines.append(f"{name}: {record.getMessage()}")
+    log.handlers[1].addFilter(lambda record: not record.args or record.args[0].suffix)
+    warn(page, "'read %s', pathlib.PurePosixPath('a.pdf')")
+    equal(lines, [f"{name}: read a.pdf" for name in "abc"])
+
+
+def test_a_handler_that_raises_runs_once(page, log):
+    def emit(record):
+        lines.append(record.getMessage())
+        raise OverflowError("too many warnings")
+
+    lines, handler = [], logging.Handler()
+    handler.emit = emit
+    log.addHandler(handler)
+    log.addFilter(lambda record: True)
+    with raises(OverflowError):
+        warn(page, "'read %s', 'a.pdf'")
+    equal(lines, ["read a.pdf"])

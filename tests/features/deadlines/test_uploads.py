@@ -14,8 +14,67 @@ from support import PATIENCE, ROOT, free_port, limits
 pytestmark = pytest.mark.needs("c++")
 
 START = frame(b"D", b'{"method":"refuse","args":[{"$":"stream","v":0}]}\n')
-WORK = "class Work:\n    def refuse(self, body):\n        raise ValueError('bad header')\n    def accept(self, body):\n        pass\n"
+WORK = """
+class Work:
+    def refuse(self, body): raise ValueError("bad header")
+    def accept(self, body): pass
+    def header(self, body): return body.read(1)[0]
+    def echo(self, value): return value
+"""
 ROUTES = [("unix", "c"), ("unix", "python"), ("tcp", "c")]
+
+# These callers send an upload that takes twice their timeout, and then make another call.
+UPLOAD_JAVA = """
+class Upload {
+    public static void main(String[] words) throws Exception {
+        long millis = Long.parseLong(words[1]);
+        var visitor = new java.io.InputStream() {
+            int left = 20;
+            public int read() { return 0; }
+            public int read(byte[] bytes, int at, int room) {
+                java.util.concurrent.locks.LockSupport.parkNanos(left == 20 ? 0 : millis * 100_000);
+                bytes[at] = 7;
+                return left-- > 0 ? 1 : -1;
+            }
+        };
+        try (var hit = Zhit.builder(words[0]).pool("python").timeout(millis + "ms").connect()) {
+            System.out.println(hit.call(words[2], visitor) + " " + hit.call("echo", 1));
+        } catch (java.io.IOException error) {
+            System.out.println(error);
+        }
+    }
+}
+"""
+
+UPLOAD_CS = """
+class Visitor : System.IO.MemoryStream
+{
+    static int millis, left = 20;
+
+    public override bool CanSeek => false;
+
+    public override int Read(byte[] bytes, int at, int room)
+    {
+        System.Threading.Thread.Sleep(left == 20 ? 0 : millis / 10);
+        bytes[at] = 7;
+        return left-- > 0 ? 1 : 0;
+    }
+
+    static void Main(string[] words)
+    {
+        millis = int.Parse(words[1]);
+        try
+        {
+            using var hit = new Zhit(words[0], pool: "python", timeout: millis + "ms");
+            System.Console.WriteLine(hit.Call(words[2], new Visitor()) + " " + hit.Call("echo", 1));
+        }
+        catch (System.Exception error)
+        {
+            System.Console.WriteLine(error.GetType().Name + ": " + error.Message);
+        }
+    }
+}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -73,3 +132,20 @@ def test_an_upload_that_continues_after_a_result_has_no_deadline(connect, transp
                 page.send(b"rest")
                 assert json.loads(page.ask(b'{"do":"list"}\n'))["value"]
                 return
+
+
+@pytest.mark.usefixtures("connect")
+@pytest.mark.parametrize(
+    "caller",
+    [
+        pytest.param(lambda: fixtures.java("Upload", UPLOAD_JAVA), id="java", marks=pytest.mark.needs("javac")),
+        pytest.param(lambda: fixtures.dotnet_page(UPLOAD_CS), id="dotnet", marks=pytest.mark.needs("dotnet")),
+    ],
+)
+@pytest.mark.parametrize(("method", "outcome"), [("header", "7 1\n"), ("refuse", "Raised: ValueError: bad header\n")])
+def test_an_early_reply_counts_if_the_upload_outlasts_its_timeout(shared_site, caller, method, outcome):
+    for seconds in limits(0.5):
+        printed = shared_site.run(*caller(), "page.sock", str(round(seconds * 1000)), method)
+        assert "still sent a request" not in printed, printed
+        if printed.removeprefix("Zhit$") == outcome:
+            return

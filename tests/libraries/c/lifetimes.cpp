@@ -86,6 +86,14 @@ static void bind_streams(zhit::server &server) {
             out.write(bytes, in.readsome(bytes, sizeof bytes));
         }
     });
+    server.function("prompt(body)", [](std::istream &in, std::ostream &out) {
+        if (in.rdbuf()->in_avail() == 0) {
+            out << "name?" << std::flush;
+        }
+        std::string name;
+        std::getline(in, name);
+        return name;
+    });
     server.function("replace(body)", [](std::istream &in) { return in.ignore().putback('!').get(); });
     server.function("rewind(body)", [](std::istream &in) {
         for (in.ignore(200000); in.rdbuf()->sungetc() != EOF;) {

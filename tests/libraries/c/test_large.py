@@ -11,11 +11,25 @@ from pathlib import Path
 import fixtures
 import pytest
 from common import Page, frame
-from support import equal_bytes, eventually
+from support import PATIENCE, equal_bytes, eventually
 
 pytestmark = pytest.mark.needs("c++")
 
 BYTES, MB = {"$": "bytes", "v": 0}, 1_000_000
+
+GROWING_C = """
+#include "zhit_methods.h"
+
+static void pid(zhit_call *call) {
+    zhit_return_int(call, (int)getpid());
+}
+
+int main(void) {
+    static const zhit_method methods[] = {{"take(bytes data) -> int", pid}, {"pid() -> int", pid}, {NULL, NULL}};
+    zhit_methods options = {.size = sizeof options, .methods = methods};
+    return zhit_serve_methods(&options, NULL);
+}
+"""
 
 
 class Server:
@@ -58,6 +72,15 @@ def test_a_large_value_needs_no_extra_copy_and_an_idle_server_frees_it(server):
     eventually("the idle server has freed its block", lambda: server.megabytes("VmRSS") < idle + 5)
     equal_bytes(server.call("copy", BYTES, data=body)[1], body)
     assert server.megabytes("VmHWM") < idle + 45
+
+
+@pytest.mark.needs("cc")
+def test_a_server_in_c99_frees_large_blocks_during_a_hit(site):
+    server = Server(site, fixtures.c(GROWING_C, "-std=c99", "-pthread", *fixtures.PEDANTIC, name="growing.c"))
+    with closing(server.page):
+        for megabytes in 8, 10, 13, 16, 20, 25, 32, 40:
+            assert "value" in json.loads(server.call("take", BYTES, data=bytes(megabytes * MB))[0])
+        eventually("the blocks are freed", lambda: server.megabytes("VmRSS") < 100, PATIENCE / 4)
 
 
 def test_a_reused_block_holds_no_stale_bytes(server):

@@ -123,6 +123,13 @@ def test_a_stale_row_of_a_cursor_is_refused_or_causes_a_warning(pool, log):
     assert warned(log, 3) == ["Row.table", "Table.input", "Table.untagged"]
 
 
+def test_a_caller_that_keeps_all_rows_of_a_cursor_can_read_their_shared_fields_and_the_last_row(page):
+    table = page.table()
+    rows = list(table.counted([0] * 40))
+    assert ([row.columns() for row in rows], rows[-1].number()) == ([7] * 40, 39)
+    assert [row.columns() for row in list(table.held())] == [7] * 3
+
+
 def test_one_by_one_releases_the_previous_row(page):
     first, second = itertools.islice(page.from_text("ab").rows(), 2)
     assert second.letter() == ord("b")

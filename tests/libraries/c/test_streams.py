@@ -71,6 +71,13 @@ def test_each_piece_is_answered_before_the_next_one_arrives(raw, method):
     assert "error" not in json.loads(raw.ask(b""))
 
 
+def test_a_method_can_prompt_if_no_input_has_arrived(raw):
+    raw.send(b'{"method":"prompt","args":[{"$":"stream","v":0}],"accept":["pieces"]}\n', b"D")
+    prompt = frame(b"D", b'{"piece":5}\nname?')
+    assert raw.file.read(len(prompt)) == prompt
+    assert json.loads(raw.ask(b"ann\n")) == {"value": "ann"}
+
+
 def test_using_a_stream_after_its_call_fails_or_in_a_destructor_warns(pool, log):
     with pool.open() as page:
         reader, (writer, _) = page.reader(b"abc"), page.writer()

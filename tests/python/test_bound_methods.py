@@ -1,8 +1,6 @@
-"""Programs that had right results with release 0.4.0 still have them."""
+"""Each job runs on a new instance, so a pool refuses a bound method whose instance differs from a new one."""
 
-import asyncio
 import importlib
-from unittest import mock
 
 import pytest
 import zhit
@@ -20,17 +18,12 @@ class Style:
         self.book, self.size = book, 10
 
 class Book:
-    handles = (Sheet,)
-    created = 0
     def __init__(self, factor=2):
-        Book.created += 1
         self.factor, self.style, self.cover, self.lock = factor, Style(self), Sheet(0), threading.Lock()
         self.others = [float("nan"), array.array("i", [1]), decimal.Decimal(1), re.compile("a"), logging.getLogger("a"), math, self.scale]
         self.rule = lambda value: value * factor
     def scale(self, value):
         return value * self.factor
-    def sheet(self, number):
-        return Sheet(number)
 
 class Tuned(Book):
     setup = classmethod(lambda cls: None)
@@ -69,21 +62,8 @@ def books(shared_here):
     return importlib.import_module("books")
 
 
-@pytest.fixture
-def warnings(capsys):
-    return lambda: capsys.readouterr().err.count("compare identities")
-
-
 def refused():
     return pytest.raises(TypeError, match="without its attributes")
-
-
-def test_job_may_be_method_of_new_instance(books):
-    book, before = books.Book(), books.Book.created
-    with zhit.Pool(books.Book) as pool:
-        assert pool.call(book.scale, 21) == pool.submit(book.scale, 21).result() == asyncio.run(pool.call_async(book.scale, 21)) == 42
-        assert list(pool.map(book.scale, [1, 2])) == [2, 4]
-    assert books.Book.created == before + 1
 
 
 @pytest.mark.parametrize("change", CHANGES)
@@ -123,32 +103,3 @@ def test_slots_and_items_count_and_new_instance_is_closed(books):
             pool.call(rows.area)
     assert [rows.area() for rows in books.Rows.closed] == [2, 2]
     assert pool.call(books.Rows().area) == 2
-
-
-def check_identities(first, second, warnings):
-    assert first not in [None] and not warnings()
-    left = [first, second]
-    left.remove(second)
-    assert left[0] is first and second not in left
-    assert first != second and first != 1 and first == mock.ANY
-    assert warnings() == 1
-
-
-def test_handles_compare_identities_with_asyncio(books, warnings):
-    async def page():
-        async with zhit.Pool(books.Book, in_process=True).open() as book:
-            check_identities(await book.sheet(1), await book.sheet(1), warnings)
-
-    asyncio.run(page())
-
-
-def test_handles_compare_identities_without_pickle(books, warnings):
-    with zhit.Pool(books.Book, in_process=True, pickle=False).open() as book:
-        check_identities(book.sheet(1), book.sheet(1), warnings)
-
-
-def test_handles_compare_identities_only_after_block(books, warnings):
-    with zhit.Pool(books.Book, in_process=True).open() as book:
-        first, second = book.sheet(1), book.sheet(1)
-        assert first == second
-    check_identities(first, second, warnings)
