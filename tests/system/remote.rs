@@ -1,4 +1,4 @@
-//! Runs the clients in examples/ against listeners that they reach over TCP or TLS, including listeners that are dead,
+//! Runs the client libraries against listeners that they reach over TCP or TLS, including listeners that are dead,
 //! busy or impostors. All listeners are on this machine.
 
 mod programs;
@@ -209,40 +209,42 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
 }
 
 /// Each caller prints the reply and its Hit's key. Its arguments are the clients' directory, the address and the
-/// options.
+/// session's key, which is empty at first.
 const CALLERS: [(&str, &str, &str); 3] = [
     (
         "python3",
         "-c",
         "import sys; sys.path.insert(0, sys.argv[1]); from zhit import Hit
-with Hit(*sys.argv[2:]) as hit: print(hit.ask(b't').decode(), hit.key)",
+with Hit(sys.argv[2], ttl='1m', hit=sys.argv[3] or None) as hit: print(hit.ask(b't').decode(), hit.key)",
     ),
     (
         "php",
         "-r",
-        "require $argv[1] . '/zhit.php'; $hit = new Hit($argv[2], $argv[3]); echo $hit->ask('t'), ' ', $hit->key;",
+        "require $argv[1] . '/zhit.php'; $hit = new Hit($argv[2], ttl: '1m', hit: $argv[3] ?: null);
+            echo $hit->ask('t'), ' ', $hit->key;",
     ),
     (
         "node",
         "-e",
         "import(process.argv[1] + '/zhit.mjs').then(async ({ Hit }) => {
-            const hit = new Hit(...process.argv.slice(2)); console.log(`${await hit.ask('t')} ${hit.key}`); hit.socket.destroy(); })",
+            const hit = new Hit(process.argv[2], { ttl: '1m', hit: process.argv[3] || undefined });
+            console.log(`${await hit.ask('t')} ${hit.key}`); await hit.close(); })",
     ),
 ];
 
 fn callers_in_three_languages_share_a_session() {
     let mut remote = Remote::new(server());
     let address = format!("tcp://127.0.0.1:{}", remote.listen(&[]));
-    let (mut options, mut thread) = ("ttl=1m".to_owned(), None);
+    let (mut session, mut thread) = (String::new(), None);
     for ((program, flag, script), request) in CALLERS.into_iter().zip(1..) {
-        let words = [flag, script, &example("clients"), &address, &options];
+        let words = [flag, script, &example("clients"), &address, &session];
         let output = remote.host.run_program(program, &words).run().code(0).text();
         let [_, number, _, count, key] = output.split_whitespace().collect::<Vec<_>>()[..] else {
             panic!("a reply and a key, not {output}")
         };
         assert_eq!(count, request.to_string(), "the number of the request in {program}");
         assert_eq!(thread.get_or_insert(number.to_owned()), number);
-        options = format!("ttl=1m\nhit={key}");
+        key.clone_into(&mut session);
     }
     remote.stop();
 }

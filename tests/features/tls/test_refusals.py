@@ -1,7 +1,7 @@
 """What a TLS listener says about certificates that it cannot use."""
 
 import pytest
-from support import LIBRARIES, eventually
+from support import ROOT, eventually
 
 pytestmark = pytest.mark.needs("openssl")
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.needs("openssl")
 )
 def test_a_client_learns_why_its_certificate_is_refused(site, flags, explanation):
     site.worker("--builtin", "echo")
-    client = ("node", LIBRARIES / "node/zhit.mjs", site.tls_listener("--wait", "30s"), "hello")
+    client = ("node", ROOT / "tests/libraries/node/command.mjs", site.tls_listener("--wait", "30s"), "hello")
     site.write("web.pem", site.run(*f"openssl req -x509 -newkey ed25519 -nodes -subj /CN=web -keyout - {flags}".split()))
     site.run(*client, env={"ZHIT_CERTIFICATE": "web.pem", "ZHIT_CA": "ca.pem"}, code=1)
     assert f"your certificate {explanation}" in site.log("run")

@@ -1,4 +1,4 @@
-//! Runs the client libraries as programs, from their old paths in examples/, which must keep working.
+//! Runs each client library through a small program that sends its arguments as requests.
 
 use std::fs;
 use std::path::Path;
@@ -6,44 +6,56 @@ use std::process::Command;
 
 use support::host::{Ended, Start};
 
-/// Each client in examples/, with the program that runs it.
+/// Each client's language, the tool that it needs, and the source of its program.
 pub(super) const CLIENTS: [(&str, &str, &str); 6] = [
-    ("python", "python3", "clients/zhit.py"),
-    ("php", "php", "clients/zhit.php"),
-    ("node", "node", "clients/zhit.mjs"),
-    ("java", "javac", "clients/Zhit.java"),
-    ("dotnet", "dotnet", "clients/Zhit.cs"),
-    ("mono", "mono", "clients/Zhit.cs"),
+    ("python", "python3", "libraries/python/zhit.py"),
+    ("php", "php", "tests/libraries/php/command.php"),
+    ("node", "node", "tests/libraries/node/command.mjs"),
+    ("java", "javac", "tests/libraries/java/Command.java"),
+    ("dotnet", "dotnet", "tests/libraries/dotnet/Command.cs"),
+    ("mono", "mono", "tests/libraries/dotnet/Command.cs"),
 ];
 
+const DOTNET_LIBRARY: &str = "libraries/dotnet/Zhit.cs";
+
+fn in_repository(path: &str) -> String {
+    format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))
+}
+
 pub(super) fn example(name: &str) -> String {
-    format!("{}/examples/{name}", env!("CARGO_MANIFEST_DIR"))
+    in_repository(&format!("examples/{name}"))
 }
 
 /// Returns the command line that starts a client, after compiling the client if necessary.
 pub(super) fn command(program: &str, source: &str) -> Vec<String> {
+    let source = in_repository(source);
     match program {
-        "dotnet" => vec![program.to_owned(), dotnet(source)],
+        "dotnet" => vec![program.to_owned(), dotnet(&source)],
         "javac" => {
-            // `java Zhit.java` would recompile the client on every run.
             let classes = std::env::temp_dir().display().to_string();
-            Start::new(program, &["-d", &classes, &example(source)]).run().code(0);
-            ["java", "-cp", &classes, "Zhit"].map(str::to_owned).into()
+            let library = in_repository("libraries/java/Zhit.java");
+            Start::new(program, &["-d", &classes, &library, &source]).run().code(0);
+            ["java", "-cp", &classes, "Command"].map(str::to_owned).into()
         }
         "mono" => {
             let compiled = format!("{}/client.exe", std::env::temp_dir().display());
+            let (out, library) = (format!("-out:{compiled}"), in_repository(DOTNET_LIBRARY));
             // C# 5 is the version that ships with .NET Framework.
-            let words = ["-langversion:5", &format!("-out:{compiled}"), &example(source)];
+            let words = ["-langversion:5", "-define:ZHIT_NO_MAIN", &out, &library, &source];
             Start::new("mcs", &words).run().code(0).quiet();
             vec![program.to_owned(), compiled]
         }
-        _ => vec![program.to_owned(), example(source)],
+        _ => vec![program.to_owned(), source],
     }
 }
 
-/// Compiles a program for .NET. Returns its path.
+/// Compiles a program for .NET as one file with the library, which `dotnet` builds without a project. Returns its path.
 fn dotnet(source: &str) -> String {
+    let read = |path: &str| fs::read_to_string(path).expect("cannot read the client for .NET");
+    let text = "#define ZHIT_NO_MAIN\n".to_owned() + &read(&in_repository(DOTNET_LIBRARY)) + &read(source);
     let compile = |directory: &Path| {
+        let file = directory.join("Command.cs");
+        fs::write(&file, &text).expect("cannot write the client for .NET");
         let options = [
             "PublishAot=false",
             "UseAppHost=false",
@@ -52,7 +64,9 @@ fn dotnet(source: &str) -> String {
         ];
         let mut command = Command::new("dotnet");
         command
-            .args(["build", "--disable-build-servers", &example(source), "-o"])
+            .args(["build", "--disable-build-servers"])
+            .arg(file)
+            .arg("-o")
             .arg(directory)
             .args(options.map(|option| format!("--property:{option}")))
             // By default, the compiler writes to the home directory and sends telemetry.
@@ -63,9 +77,8 @@ fn dotnet(source: &str) -> String {
         let output = String::from_utf8_lossy(&built.stdout);
         assert!(built.status.success(), "cannot compile {source}: {output}");
     };
-    let text = fs::read(example(source)).expect("cannot read the client for .NET");
-    let directory = harness::build_once(env!("CARGO_TARGET_TMPDIR"), "dotnet", text, compile);
-    format!("{}/Zhit.dll", directory.display())
+    let directory = harness::build_once(env!("CARGO_TARGET_TMPDIR"), "dotnet", &text, compile);
+    format!("{}/Command.dll", directory.display())
 }
 
 /// Asserts that the client's output mentions this outcome and this reason.
