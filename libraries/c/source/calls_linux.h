@@ -28,7 +28,7 @@ struct zhit_calls_ {
     } last[ZHIT_CALLS_KEPT_];
 };
 
-/** Finds the memory for the calls of a Hit. A worker of release 0.4.0 has none. */
+/** Finds the memory for the calls of a Hit, if its worker shares any. */
 static inline void zhit_find_calls_(zhit_hit *hit) {
     uint64_t offset = hit->own ? ZHIT_LOAD_(&hit->slots->in) : 0; /* the first page belongs to no slot */
     if (offset > 0) {

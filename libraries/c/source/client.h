@@ -3,7 +3,7 @@
 #define ZHIT_REQUEST_FRAME_ ((size_t)1 << 20) /* after an early reply, at most so many bytes must still be sent */
 
 typedef struct zhit_call_ {
-    zhit_connection_ *client;
+    zhit_client *client;
     zhit_pieces pieces; /* `request` and `length` are the part that is in no frame yet */
     const char *unsent; /* the rest of the current frame in `out` */
     size_t unsent_length;
@@ -332,7 +332,7 @@ static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
 }
 
 /** Returns the place for the replies of this thread, or NULL without memory. Other threads may still read theirs. */
-static inline zhit_reply_ *zhit_own_reply_(zhit_connection_ *client) {
+static inline zhit_reply_ *zhit_own_reply_(zhit_client *client) {
     zhit_reply_ *reply = client->replies;
     while (reply && !zhit_is_this_thread_(reply->thread)) {
         reply = reply->next;
@@ -356,7 +356,7 @@ static inline zhit_answer zhit_not_sent_(const char *reason) {
 }
 
 /** Ends the Hit for all threads and processes. The client keeps `body`, because it returns the answer again. */
-static inline void zhit_end_hit_(zhit_connection_ *client, const zhit_answer *answer, char *body) {
+static inline void zhit_end_hit_(zhit_client *client, const zhit_answer *answer, char *body) {
     client->end = *answer;
     client->end_body = body;
     client->shared->is_over = 1;
@@ -365,7 +365,7 @@ static inline void zhit_end_hit_(zhit_connection_ *client, const zhit_answer *an
 }
 
 /** Sends a request, if necessary to one listener after the other. The caller has the turn. */
-static inline zhit_answer zhit_ask_in_turn_(zhit_connection_ *client, const zhit_pieces *pieces) {
+static inline zhit_answer zhit_ask_in_turn_(zhit_client *client, const zhit_pieces *pieces) {
     const zhit_shared_ *shared = client->shared;
     if (client->end.text) {
         return client->end;
@@ -399,15 +399,14 @@ static inline zhit_answer zhit_ask_in_turn_(zhit_connection_ *client, const zhit
 }
 
 static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pieces *pieces) {
-    zhit_connection_ *connection = zhit_connection_of_(client);
     zhit_pieces known;
     zhit_copy_fields_(&known, sizeof known, pieces);
-    if (!zhit_try_lock_(&connection->shared->is_taken)) {
+    if (!zhit_try_lock_(&client->shared->is_taken)) {
         return zhit_not_sent_("cannot send the request: another thread or process waits for a reply of this Hit; "
                               "give each its own Hit");
     }
-    zhit_answer answer = zhit_ask_in_turn_(connection, &known);
-    zhit_unlock_(&connection->shared->is_taken);
+    zhit_answer answer = zhit_ask_in_turn_(client, &known);
+    zhit_unlock_(&client->shared->is_taken);
     return answer;
 }
 

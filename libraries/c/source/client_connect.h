@@ -22,8 +22,7 @@ typedef struct zhit_reply_ {
     struct zhit_reply_ *next;
 } zhit_reply_;
 
-/** What a zhit_client points to. For compatibility, the public type is the same as that of the server's Hit. */
-typedef struct zhit_connection_ {
+struct zhit_client {
     zhit_fd_ fd;
     long owner; /* the process that has connected `fd` */
     zhit_shared_ *shared;
@@ -37,11 +36,7 @@ typedef struct zhit_connection_ {
     char *end_body;  /* the allocation that holds the text of `end`, or NULL */
     char reason[ZHIT_CAUSE_SIZE_];
     char out[ZHIT_HEAD_ + ZHIT_PIECE_];
-} zhit_connection_;
-
-static inline zhit_connection_ *zhit_connection_of_(zhit_client *client) {
-    return (zhit_connection_ *)(void *)client;
-}
+};
 
 /** Describes why zhit_open fails, and sets errno. Returns 0. */
 static inline int zhit_refuse_(zhit_error *error, int number, const char *action, const char *object,
@@ -125,7 +120,7 @@ static inline int zhit_format_options_(char text[ZHIT_OPTIONS_SIZE_], const zhit
 }
 
 /** Keeps the H frame, which each connection begins with. Returns 0 on failure. */
-static inline int zhit_keep_options_(zhit_connection_ *client, const char *options, zhit_error *error) {
+static inline int zhit_keep_options_(zhit_client *client, const char *options, zhit_error *error) {
     size_t length = strlen(options);
     if (length > ZHIT_CONTROL_MAX_) {
         return zhit_refuse_(error, EINVAL, "use", "the options", "they have more than 65536 bytes");
@@ -141,7 +136,7 @@ static inline int zhit_keep_options_(zhit_connection_ *client, const char *optio
 }
 
 /** Splits and checks the addresses. The path of an existing socket may contain commas. Returns 0 on failure. */
-static inline int zhit_keep_addresses_(zhit_connection_ *client, const char *addresses, zhit_error *error) {
+static inline int zhit_keep_addresses_(zhit_client *client, const char *addresses, zhit_error *error) {
     size_t size = strlen(addresses) + 1;
     client->addresses = (char *)malloc(size);
     if (!client->addresses) {
@@ -179,7 +174,7 @@ static inline size_t zhit_random_below_(size_t limit) {
 }
 
 /** Returns one of the untried addresses, at random. A tried address is overwritten with zeros. */
-static inline char *zhit_pick_address_(const zhit_connection_ *client) {
+static inline char *zhit_pick_address_(const zhit_client *client) {
     char *address = client->addresses;
     for (size_t skipped = zhit_random_below_(client->untried);; skipped--) {
         while (!*address) {
@@ -193,7 +188,7 @@ static inline char *zhit_pick_address_(const zhit_connection_ *client) {
 }
 
 /** Connects to one of the untried addresses, and sends the options. If none answers, it returns 0. */
-static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error) {
+static inline int zhit_connect_next_(zhit_client *client, zhit_error *error) {
     zhit_fd_ fd = ZHIT_NO_FD_;
     while (fd == ZHIT_NO_FD_ && client->untried > 0) {
         char cause[ZHIT_CAUSE_SIZE_];
@@ -225,7 +220,7 @@ static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error
 
 /** Opens a Hit with options as text, or NULL. */
 static inline zhit_client *zhit_open_with_text_(const char *addresses, const char *options, zhit_error *error) {
-    zhit_connection_ *client = (zhit_connection_ *)calloc(1, sizeof *client);
+    zhit_client *client = (zhit_client *)calloc(1, sizeof *client);
     zhit_shared_ *shared = client ? (zhit_shared_ *)zhit_new_shared_(sizeof *shared) : NULL;
     if (!shared) {
         free(client);
@@ -234,13 +229,12 @@ static inline zhit_client *zhit_open_with_text_(const char *addresses, const cha
     }
     client->fd = ZHIT_NO_FD_;
     client->shared = shared;
-    zhit_client *handle = (zhit_client *)(void *)client;
     if ((!options || zhit_keep_options_(client, options, error)) &&
         zhit_keep_addresses_(client, addresses ? addresses : "", error) && zhit_connect_next_(client, error)) {
-        return handle;
+        return client;
     }
     int number = errno;
-    zhit_close(handle);
+    zhit_close(client);
     errno = number;
     return NULL;
 }
@@ -262,30 +256,29 @@ static inline zhit_client *zhit_connect(const char *addresses, const char *optio
 }
 
 static inline const char *zhit_key(zhit_client *client) {
-    const char *key = zhit_connection_of_(client)->shared->key;
+    const char *key = client->shared->key;
     return *key ? key : NULL;
 }
 
 static inline void zhit_close(zhit_client *client) {
-    zhit_connection_ *connection = zhit_connection_of_(client);
-    if (!connection) {
+    if (!client) {
         return;
     }
-    if (connection->fd != ZHIT_NO_FD_) {
-        if (connection->owner == zhit_process_()) {
-            zhit_shut_down_(connection->fd);
+    if (client->fd != ZHIT_NO_FD_) {
+        if (client->owner == zhit_process_()) {
+            zhit_shut_down_(client->fd);
         }
-        zhit_close_socket_(connection->fd);
+        zhit_close_socket_(client->fd);
     }
-    while (connection->replies) {
-        zhit_reply_ *reply = connection->replies;
-        connection->replies = reply->next;
+    while (client->replies) {
+        zhit_reply_ *reply = client->replies;
+        client->replies = reply->next;
         free(reply->body);
         free(reply);
     }
-    zhit_free_shared_(connection->shared);
-    free(connection->end_body);
-    free(connection->options);
-    free(connection->addresses);
-    free(connection);
+    zhit_free_shared_(client->shared);
+    free(client->end_body);
+    free(client->options);
+    free(client->addresses);
+    free(client);
 }

@@ -1,5 +1,5 @@
 /** A connection, which is one Hit. */
-typedef struct zhit_hit zhit_client;
+typedef struct zhit_client zhit_client;
 
 /** The options of a Hit. Each text may be NULL, and has at most 256 bytes. Times have a unit: "2s", "250ms". */
 typedef struct zhit_options {

@@ -70,7 +70,7 @@ class Handles:
         if not self.keeps(value):
             return None
         if len(self._objects) >= HANDLES:
-            # Needed by: released .NET clients, which look for "for a page (HANDLES)" to add their own advice.
+            # Keep the words "for a page (HANDLES)": the .NET client looks for them to add its own advice.
             raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after use")
         self.last += 1
         self._objects[self.last] = value

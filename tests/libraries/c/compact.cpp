@@ -1,4 +1,4 @@
-/* The server of dotnet/test_compact.py. With an argument, it ignores `compact`, as older servers do. */
+/* The server of dotnet/test_compact.py. With an argument, it ignores `compact`, which is optional for a server. */
 #include "zhit.hpp"
 
 #include <random>

@@ -162,7 +162,7 @@ static void print_tcp_options(void) {
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         int value = 0;
         socklen_t size = sizeof value;
-        getsockopt(zhit_connection_of_(client)->fd, names[i][0], names[i][1], &value, &size);
+        getsockopt(client->fd, names[i][0], names[i][1], &value, &size);
         printf("%d\n", value);
     }
 }

@@ -73,7 +73,7 @@ inline void check_item(zhit_call *call) {
     }
 }
 
-/** The same, unless this field is unchanged. Needed by: pages of 0.6.0 that read only what all items share. */
+/** The same, unless this field is unchanged: a caller may read what all items share (bindings.md, "Rare cases"). */
 template <class M> void check_field_of_item(zhit_call *call, const M &field) {
     const zhitm_former_ *former = zhitm_former_item_(call, call->request[ZHITM_KEY_OBJECT_]);
     if (!former) {

@@ -109,7 +109,7 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
                     "a job or broadcast cannot return a handle; call it in a Hit. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
-        /* Needed by: released .NET clients, which look for " handles; release some" to add their own advice. */
+        /* Keep the words " handles; release some": the .NET client looks for them to add its own advice. */
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
                     "a Hit holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
                     "method has run",

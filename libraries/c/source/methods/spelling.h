@@ -1,6 +1,7 @@
 /*
- * Writes parsed types and signatures as text. Clients of 0.5.0 parse signatures, so the plain spelling omits each type
- * that they do not know.
+ * Writes parsed types and signatures as text. The plain spelling, for `value` in the reply to `list`, omits each type
+ * that only `types` describes (bindings.md, "Unnamed types"). The .NET client parses these lines and splits their
+ * parameters at commas, so a tuple must not appear in one.
  */
 
 static inline int zhitm_has_plain_name_(const zhitm_parameter_ *type) {

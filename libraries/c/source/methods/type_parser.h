@@ -7,7 +7,7 @@ typedef struct zhitm_parser_ {
     const zhitm_table_ *records;
     const zhit_enumeration *enums;
     zhitm_arena_ *arena;
-    int is_plain; /* whether the text has only the syntax of 0.5.0 (spelling.h) */
+    int is_plain; /* whether the text already is in the plain spelling (spelling.h) */
 } zhitm_parser_;
 
 #define ZHITM_AS_TEXT_(text) #text
