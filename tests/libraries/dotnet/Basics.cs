@@ -15,7 +15,7 @@ internal static class Basics
         OptionsAreClean(words[0]);
         ThreadsGetTheirOwnReplies(words[0]);
         BrokenRepliesEndTheHit(words[0]);
-        AnotherHitsErrorCausesNoRetry(words[0], new Zhit.Busy("another pool is full"));
+        AnotherHitsErrorCausesNoRetry(words[0], new Zhit.Busy(5, "another pool is full"));
         AnotherHitsErrorCausesNoRetry(words[0], new Zhit.Lost(6, "another Hit has ended", 0, 0));
         Console.WriteLine("done");
     }

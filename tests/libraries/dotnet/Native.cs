@@ -19,6 +19,7 @@ internal static class Native
         Task<Dictionary<string, float[]>> Channels(IReadOnlyDictionary<string, float[]> samples);
         Task<byte[]> Pixels(Memory<byte> values);
         Task<int?> FirstOfAsync(int? a = null, int? b = null);
+        (int, int?) Maybe();
         ValueTask Rest();
         Task<Zhit.Handle> Fuse();
     }
@@ -33,6 +34,7 @@ internal static class Native
         IWrongPage Typeset(WrongWord[] words);
         Dictionary<string, int[]> Channels(float[] samples);
         int FirstOf(int a);
+        (int, int) Maybe();
         int Rest();
     }
 
@@ -84,6 +86,15 @@ internal static class Native
         {
             var numbers = hit.Call<Zhit.Generator>("tokens", count).Items<(int Number, Zhit.Handle)>().Select(item => item.Number);
             Console.WriteLine((count, numbers.SequenceEqual(Enumerable.Range(0, count))));
+        }
+
+        try
+        {
+            hit.Call("tokens", 1, new Zhit.Into(System.IO.Stream.Null));
+        }
+        catch (NotSupportedException error)
+        {
+            Console.WriteLine(error.Message);
         }
     }
 

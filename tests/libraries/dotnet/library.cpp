@@ -52,6 +52,7 @@ int main() {
     server.function("channels(samples)", [](std::map<std::string, std::vector<float>> samples) { return samples; });
     server.function("pixels(values)", [](std::vector<uint8_t> values) { return values; });
     server.function("firstOf(a, b)", [](std::optional<int> a, std::optional<int> b) { return a ? a : b; });
+    server.function("maybe()", [] { return std::pair(1, std::optional<int>()); });
     server.function("rest()", [] {});
     server.function("fuse()", [] { return std::make_unique<Fuse>(); });
     server.type<Token>("Token").method("number()", [](const Token &token) { return token.number; });

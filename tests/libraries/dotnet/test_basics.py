@@ -1,4 +1,4 @@
-"""The .NET client's options, threads, command line and names."""
+"""The .NET client's options, threads, outcomes and names."""
 
 import re
 
@@ -17,9 +17,9 @@ def test_options_are_sanitized_and_each_call_gets_its_own_reply(site, runtime):
 
 
 @pytest.mark.needs("cc")
-def test_the_command_line_reports_each_outcome(site):
+def test_a_program_reports_each_outcome(site):
     """On mono, the client has no Unix sockets."""
-    command_reports_each_outcome(site, *fixtures.dotnet("Zhit"))
+    command_reports_each_outcome(site, *fixtures.dotnet("Command"))
     stop(site)
 
 

@@ -19,11 +19,13 @@ cannot use IWrong with this server:
   IWrong.Channels, parameter samples: it is Single[], but the server has map<float[]>
   IWrong.Channels, result: it is Dictionary<String, Int32[]>, but the server has map<float[]>
   IWrong.FirstOf, result: it is Int32, but the server has int?
+  IWrong.Maybe, result: it is ValueTuple<Int32, Int32>, but the server has tuple<int,int?>
   IWrong.Rest, result: it is Int32, but the server has void
 (16, 1, 0)
 (0, True)
 (16, True)
 (100, True)
+cannot use Into for tokens: it returns a generator, not pieces; remove Into and read its items
 (-1500, -00:00:01.5000000, SemiBold)
 cannot convert the result of weight: System.DayOfWeek has no member thin
 close has waited

@@ -7,7 +7,7 @@
 /// <exception cref="IOException">An address is invalid, or none answers.</exception>
 public byte[] Ask(byte[] request)
 {
-    // Ask must have no overloads, or `var ask = hit.Ask` would not compile.
+    // AskWith has its own name, because `var ask = hit.Ask` would not compile if Ask had overloads.
     return AskWith(request, null, CancellationToken.None);
 }
 

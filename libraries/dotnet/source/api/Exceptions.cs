@@ -68,13 +68,6 @@ public class Failed : ZhitException
 #endif
 public class Busy : ZhitException
 {
-    /// <summary>Creates the exception with the code 5.</summary>
-    /// <param name="reason">The message.</param>
-    public Busy(string reason)
-        : this(NoSlot, reason)
-    {
-    }
-
     /// <summary>Creates the exception.</summary>
     /// <param name="code">The code of zhit.</param>
     /// <param name="reason">The message.</param>
@@ -100,13 +93,6 @@ public class Busy : ZhitException
 #endif
 public class Lost : ZhitException
 {
-    /// <summary>Creates the exception with the code 6, for a connection that has failed.</summary>
-    /// <param name="reason">The message.</param>
-    public Lost(string reason)
-        : this(ConnectionFailed, reason, 0, 0)
-    {
-    }
-
     /// <summary>Creates the exception.</summary>
     /// <param name="code">The code of zhit.</param>
     /// <param name="reason">The message.</param>

@@ -12,10 +12,10 @@ private sealed class Tracing
         _page = page;
     }
 
-    // Sends the trace ID disguised as a label, which the next line resets, because listeners up to 0.4.0 refuse unknown options.
+    // The line that tells the listener the trace ID, for its access log and crash reports.
     public string Options
     {
-        get { return _page.IdFormat == ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
+        get { return _page.IdFormat == ActivityIdFormat.W3C ? "trace=" + _page.TraceId.ToHexString() + "\n" : ""; }
     }
 
     // Returns null unless an ActivityListener wants the spans of this Hit.

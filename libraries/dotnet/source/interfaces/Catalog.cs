@@ -11,28 +11,24 @@ private sealed class Catalog
     public readonly List<string> Errors;
     public readonly bool IsNative;
     public readonly bool HasAnnotations;
-    public readonly bool HasExactTypes;
 
     private readonly ILookup<string, Listed> _declared; // By "Owner.method".
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
 
-    // Takes the reply's `value`, `records` and `types`. Servers up to 0.5.0 send no `types`.
+    // Takes the reply's `value`, `records` and `types`. A C server always sends `types`, and a Python server only with its annotations.
     public Catalog(object value, object records, object exactTypes)
     {
         var types = new Listed(exactTypes ?? new Dictionary<string, object>());
         var methods = Parse(value);
         var plainRecords = Parse(records ?? new List<object>());
-        HasExactTypes = exactTypes != null;
         HasAnnotations = "python".Equals(types["language"]);
-        IsNative = exactTypes != null ? !HasAnnotations
-            : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+        IsNative = exactTypes != null && !HasAnnotations;
         Bases = types.All("classes").SelectMany(one => one.Values("bases").Select(name => new { one.Name, Base = Expect<string>(name, "a base") }))
             .ToLookup(pair => pair.Name, pair => pair.Base);
         _declared = types.All("methods").ToLookup(method => method["class"] + "." + method.Name);
         var byName = methods.ToLookup(method => method.Owner + "." + method.Name);
         Methods = methods.Select(method => WithTypes(method, byName)).ToLookup(method => method.Owner);
-        Records = exactTypes == null ? plainRecords
-            : types.All("records").ConvertAll(record => new Signature(record, plainRecords.Find(one => one.Name == record.Name), IsNative));
+        Records = types.All("records").ConvertAll(record => new Signature(record, plainRecords.Find(one => one.Name == record.Name), IsNative));
         Enums = types.All("enums").ConvertAll(one => new Enumeration(one));
         Classes = types.All("classes").Select(one => one.Name).Union(Owners).ToList();
         Errors = types.All("errors").ConvertAll(one => one.Name);

@@ -46,12 +46,10 @@ private bool Fits(Type declared, Shape shape, bool isSent)
         return true;
     }
 
-    // Look for the server's own types first, because a C server may reuse a name such as `path`. Servers up to 0.5.0 have no built-in time types and
-    // omit classes without methods, so there `datetime` and `timedelta` must be classes.
+    // Look for the server's own types first, because a C server may reuse a name such as `path`.
     var record = _catalog.Records.Find(one => one.Name == shape.Kind);
     var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
-    var isClass = _catalog.Classes.Contains(shape.Kind) || (!_catalog.HasExactTypes && (shape.Kind == "datetime" || shape.Kind == "timedelta"));
-    if (record != null || enumeration != null || isClass)
+    if (record != null || enumeration != null || _catalog.Classes.Contains(shape.Kind))
     {
         return record != null ? FitsRecord(type, record, isSent)
             : enumeration != null ? FitsEnum(type, enumeration, isInteger, isSent) : FitsHandle(type, shape.Kind, isSent);
@@ -131,13 +129,12 @@ private bool FitsMap(Type type, Shape shape, bool isSent)
     return (shape.Items.Length == 1 ? pair[0].IsAssignableFrom(typeof(string)) : Fits(pair[0], shape.Items[0], isSent)) && Fits(pair[1], shape.Item, isSent);
 }
 
-// Treats optional items as required. Servers of 0.5.0 list no tuples, so existing callers may rely on such an item never being null.
 private bool FitsTuple(Type type, Shape[] items, bool isSent)
 {
     var itemType = ItemTypeOf(type, isSent);
     var parts = itemType != null ? Array.ConvertAll(items, item => itemType) : PartsOf(type, isSent);
     return parts == null ? type.IsAssignableFrom(typeof(List<object>))
-        : parts.Length == items.Length && parts.Zip(items, (part, item) => Fits(part, item.Kind == "?" ? item.Item : item, isSent)).All(fits => fits);
+        : parts.Length == items.Length && parts.Zip(items, (part, item) => Fits(part, item, isSent)).All(fits => fits);
 }
 
 private bool FitsEnum(Type type, Enumeration theirs, bool isInteger, bool isSent)
