@@ -16,8 +16,8 @@ final class Basics {
         optionsAreClean(words[0]);
         threadsGetTheirOwnReplies(words[0]);
         for (String place : List.of("progress", "upload", "download")) {
-            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Busy("another pool is full"));
-            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Lost("another Hit has ended", 0, 0));
+            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Busy(5, "another pool is full"));
+            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Lost(6, "another Hit has ended", 0, 0));
         }
         System.out.println("done");
     }
@@ -28,7 +28,6 @@ final class Basics {
         sends(Zhit.builder(address).label("\udcff").connect(), "label=?");
         var all = Zhit.builder(address).label(null).pool("p").ttl(Duration.ofMinutes(1)).hit("k");
         sends(all.waitFor(Duration.ZERO).timeout("2s").connect(), "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s");
-        sends(Zhit.connect(address, "pool=p\nttl=1m", null, null), "pool=p\nttl=1m");
         try {
             Zhit.builder(address).hit("k\nttl=1h");
         } catch (IllegalArgumentException expected) {

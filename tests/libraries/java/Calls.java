@@ -215,7 +215,7 @@ final class Calls {
         try (var hit = Zhit.builder(address).ttl("10m").connect().open()) {
             hit.call("make", "kept");
             hit.call(Zhit.Handle.class, "make", "dropped").close();
-            key = hit.getKey();
+            key = hit.key;
         }
         try (var hit = Zhit.builder(address).hit(key).connect()) {
             equal(hit.call(int[].class, "alive"), new int[] {1, 0});

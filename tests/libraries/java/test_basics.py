@@ -1,4 +1,4 @@
-"""The Java client's options, threads and command line, and a server written in Java."""
+"""The Java client's options, threads and outcomes, and a server written in Java."""
 
 from contextlib import closing
 
@@ -28,8 +28,8 @@ def test_options_are_sanitized_and_each_thread_gets_its_own_reply(site):
 
 
 @pytest.mark.needs("cc")
-def test_the_command_line_reports_each_outcome(site):
-    command_reports_each_outcome(site, *fixtures.java("Zhit"))
+def test_a_program_reports_each_outcome(site):
+    command_reports_each_outcome(site, *fixtures.java("Command"))
     stop(site)
 
 
@@ -44,5 +44,5 @@ def test_a_server_inherits_its_socket_as_descriptor_0(site):
 
 def test_tcp_needs_only_the_standard_modules(site):
     site.worker("--builtin", "echo")
-    java, *words = fixtures.java("Zhit")
+    java, *words = fixtures.java("Command")
     assert site.run(java, "--limit-modules", "java.se", *words, tcp_listener(site, "--wait", "30s"), "an echo") == "an echo\n"

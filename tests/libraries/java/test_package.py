@@ -1,8 +1,8 @@
-"""The two ways to use the Java client without copying it: the jar, and running its source."""
+"""The jar of the Java client."""
 
 import fixtures
 import pytest
-from support import LIBRARIES, ROOT
+from support import LIBRARIES
 
 pytestmark = [pytest.mark.release, pytest.mark.needs("javac", "jar")]
 
@@ -32,9 +32,3 @@ def test_a_project_with_its_own_package_can_import_the_jar(site):
     site.run("javac", *(f"-J{flag}" for flag in fixtures.JVM), "-cp", jar, "-d", "classes", site.write("shop/Page.java", PAGE))
     address = site.listener("--wait", "30s")
     assert site.run("java", "-cp", f"{jar}:classes", "shop.Page", address) == "a page\n5\n"
-
-
-def test_java_runs_the_source_at_its_old_path(site):
-    site.worker("--builtin", "echo")
-    address = site.listener("--wait", "30s")
-    assert site.run("java", *fixtures.JVM, ROOT / "examples/clients/Zhit.java", address, "a request") == "a request\n"

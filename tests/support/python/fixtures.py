@@ -76,7 +76,7 @@ def by_script(script: str, files: dict[str, str]) -> Path:
 
 
 def java(main: str, source: Word = "") -> list[str]:
-    """Returns the command for a class in java/*.java, for Zhit, or for a class in `source`, which may use the others."""
+    """Returns the command for a class in java/*.java, or for a class in `source`, which may use the others."""
     javac = ["javac", *(f"-J{flag}" for flag in JVM), "-proc:none", "-encoding", "UTF-8", "-d", "."]
     sources = [LIBRARIES / "java/Zhit.java", *sorted(TESTS.glob("java/*.java"))]
     path = str(_build([*javac, *sources], sources))

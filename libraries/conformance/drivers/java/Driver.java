@@ -62,7 +62,7 @@ final class Driver {
                 var control = new Zhit.Control();
                 return "reply " + hex(hit.ask(bytes(words[1]), control.onProgress((done, total, text) -> control.cancel())));
             case "key":
-                return "key " + hex(hit.getKey());
+                return "key " + hex(hit.key);
             case "close":
                 if (hit != null) {
                     hit.close();

@@ -107,15 +107,6 @@ public static class Busy extends ZhitException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Creates the exception with the code 5.
-     *
-     * @param reason the message
-     */
-    public Busy(String reason) {
-        this(NO_SLOT, reason);
-    }
-
-    /**
      * Creates the exception.
      *
      * @param code the code of zhit
@@ -135,17 +126,6 @@ public static class Lost extends ZhitException {
 
     /** The requests up to this number ran, or may have run. */
     public final long mayHaveRun;
-
-    /**
-     * Creates the exception with the code 6, for a connection that has failed.
-     *
-     * @param reason the message
-     * @param answered the last request with a reply
-     * @param mayHaveRun the last request that may have run
-     */
-    public Lost(String reason, long answered, long mayHaveRun) {
-        this(CONNECTION_FAILED, reason, answered, mayHaveRun);
-    }
 
     /**
      * Creates the exception.

@@ -52,7 +52,7 @@ private final class Call {
             String signatures = String.join(",", list.run().value(String[].class, "list"));
             return Pattern.compile("\\w\\s+\\w|[\\[<?]").matcher(signatures).find() ? Server.NATIVE : Server.CLASS;
         } catch (Raised error) {
-            return Server.CLASS; // Python servers of release 0.3.0 do not support `list`.
+            return Server.CLASS; // Only a Python factory, which runs for `list`, can raise here.
         }
     }
 

@@ -7,7 +7,7 @@ private static final class KeptConnection extends RemoteConnection {
     private static final int GRACE_MILLIS = 250; // The echo may take this much longer than the connection took to open.
     private static final int IP_BYTES = 16;
 
-    // Older listeners reject unknown options. They take the first line for a label, which the second line removes.
+    // The protocol spells this offer as a label, which the second line removes.
     private static final byte[] KEEP_OPTION = "label=\tkeep\nlabel=\n".getBytes(StandardCharsets.UTF_8);
 
     final Object route; // Only a Hit with an equal route may reuse this connection.
