@@ -74,8 +74,6 @@ export class Lost extends HitError {
     answered: number;
     /** Requests up to this number ran, or may have run. */
     mayHaveRun: number;
-    /** The same as `mayHaveRun`. */
-    may_have_run: number;
 }
 /**
  * A connection to one thread of a worker. All requests run on this thread until you close the Hit.
@@ -97,37 +95,14 @@ export class Hit {
      *
      * @param {string} addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas between
      *   them. If one is unreachable or busy, the client tries another one.
-     * @param {HitOptions | string | null} [options] Text has one key=value on each line. Never put a visitor's text there.
-     * @param {HitOptions} [more] The named options, if `options` is text.
+     * @param {HitOptions | null} [options]
      */
-    constructor(addresses: string, options?: HitOptions | string | null, more?: HitOptions);
+    constructor(addresses: string, options?: HitOptions | null);
     /**
      * With `ttl`, this key lets a later web request continue the Hit: `{ hit: key }`.
      * @type {string | undefined}
      */
     key: string | undefined;
-    /** The number of the last request. */
-    asked: number;
-    /**
-     * Why this Hit takes no more requests.
-     * @type {Error | null}
-     */
-    over: Error | null;
-    /**
-     * The answer of the last listener that was busy.
-     * @type {Busy | undefined}
-     */
-    busy: Busy | undefined;
-    /** The options that the listener gets, as text. */
-    options: string;
-    /** The addresses that this Hit has not tried yet. */
-    addresses: string[];
-    /** @type {Pick<tls.ConnectionOptions, "cert" | "key" | "ca">} */
-    files: Pick<tls.ConnectionOptions, "cert" | "key" | "ca">;
-    /** The current connection. */
-    get socket(): net.Socket;
-    /** Resolves when the current connection is open, or to an error if it cannot be opened. */
-    get ready(): Promise<Error | undefined>;
     /**
      * Sends a request, and returns the reply.
      *
@@ -137,13 +112,6 @@ export class Hit {
      * @throws {Failed | Busy | Lost}
      */
     ask(request: Bytes | Pieces | WebBody, options?: AskOptions): Promise<Reply>;
-    /**
-     * The same as `ask`.
-     *
-     * @param {Bytes} request
-     * @returns {Promise<Reply>}
-     */
-    exchange(request: Bytes): Promise<Reply>;
     /**
      * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
      *
@@ -162,8 +130,6 @@ export class Hit {
      * @returns {Promise<void>} Never rejects.
      */
     close(): Promise<void>;
-    /** Replaces the connection by one to any of the remaining addresses. The Hit does this itself if necessary. */
-    connect(): void;
     /** Closes the Hit at the end of a block with `await using`. */
     [Symbol.asyncDispose](): Promise<void>;
     #private;
@@ -398,6 +364,4 @@ export type Reply = Buffer & {
 export type NamedArguments = Record<string, unknown> | (object & {
     [Symbol.iterator]?: never;
 });
-import tls from "node:tls";
-import net from "node:net";
 import { Buffer } from "node:buffer";

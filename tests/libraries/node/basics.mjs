@@ -5,14 +5,7 @@ import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
 
 const address = process.argv[2];
 
-async function options(...all) {
-  const hit = new Hit(address, ...all);
-  try {
-    return String(await hit.ask("options"));
-  } finally {
-    hit.socket.destroy();
-  }
-}
+const options = (named) => Hit.with(address, named, async (hit) => String(await hit.ask("options")));
 assert.equal(await options({ label: "/x\nttl=1h\r\0\x85" }), "label=/x ttl=1h   ");
 assert.equal(await options({ label: "ab" + "€".repeat(100000) }), "label=ab" + "€".repeat(84));
 assert.equal(await options({ label: "\udcff" }), "label=\ufffd");
@@ -20,7 +13,7 @@ assert.equal(
   await options({ pool: "p", ttl: 60000, hit: "k", wait: 0, timeout: "2s" }),
   "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s",
 );
-assert.equal(await options("pool=p\nttl=1m", { wait: 250 }), "pool=p\nttl=1m\nwait=250ms");
+await assert.rejects(options("pool=p"), /write an object/);
 assert.equal(await options(null), "");
 for (const name of ["pool", "ttl", "hit", "wait", "timeout"])
   await assert.rejects(options({ [name]: "1s\nttl=1h" }), /line break/);
@@ -35,7 +28,7 @@ assert.deepEqual(await hit.ask(numbers.subarray(1, 2)), bytes.subarray(8, 16));
 await assert.rejects(hit.ask([bytes, bytes]), TypeError);
 const requests = ["a", "b", "c"].map((letter) => letter.repeat(100000));
 assert.deepEqual((await Promise.all(requests.map((request) => hit.ask(request)))).map(String), requests);
-hit.socket.destroy();
+await hit.close();
 
 for (let count = 0; count < 14; count++) {
   const cut = new Hit(address);

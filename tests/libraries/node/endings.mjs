@@ -17,12 +17,16 @@ async function closeAfter(address, work, warning) {
   const hit = new Hit(address);
   const instance = await Instance.open(hit);
   await work(instance);
-  const asked = hit.asked;
+  let asked = 0;
+  hit.ask = (...all) => {
+    asked++;
+    return Hit.prototype.ask.apply(hit, all);
+  };
   await instance.close();
   await instance.close();
   await new Promise(setImmediate);
   assert.match(warnings.splice(0).join("\n"), warning ?? /^$/);
-  return hit.asked - asked;
+  return asked;
 }
 
 const upload = (instance) => assert.rejects(instance.call("size", [cut()]), RangeError);

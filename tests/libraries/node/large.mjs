@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import process from "node:process";
-import { Hit, Instance } from "../../../libraries/node/zhit.mjs";
+import { Instance } from "../../../libraries/node/zhit.mjs";
 
 const server = await Instance.connect(process.argv[2]);
 const size = 200_000_000;
@@ -18,14 +18,4 @@ const echo = server.call("chunks", [copies]);
 copies.forEach((copy) => copy.fill(0)); // The call has its own copy by now.
 assert.ok((await echo).every((chunk, index) => chunk.equals(chunks[index])));
 await server.close();
-
-class Logging extends Hit {
-  ask(request, options) {
-    assert.ok(Buffer.isBuffer(request));
-    return super.ask(request, options);
-  }
-}
-const logged = await Instance.connect(new Logging(process.argv[2]));
-assert.ok(chunks[0].equals(await logged.call("bytes", [chunks[0]])));
-await logged.close();
 console.log("passed");

@@ -92,7 +92,6 @@ const cases = {
     for (const request of [[65, 66], ["65", "66"], [65.5, 256 + 66], list, Buffer.from("AB").toJSON()]) {
       assert.equal(String(await hit.ask(request)), "AB");
     }
-    assert.equal(String(await hit.exchange("AB")), "AB");
     await assert.rejects(hit.ask(["text"]), TypeError);
   },
 
@@ -100,7 +99,7 @@ const cases = {
     const visitor = new Writable({ write: (piece, encoding, done) => done(new Error("the visitor has disconnected")) });
     await assert.rejects(pipeline(hit.stream("endless"), visitor), /the visitor/);
     assert.equal(await Hit.with(address, {}, count), "1");
-    await assert.rejects(hit.ask("next"), { name: "Lost", code: 6, answered: 0, mayHaveRun: 1, may_have_run: 1 });
+    await assert.rejects(hit.ask("next"), { name: "Lost", code: 6, answered: 0, mayHaveRun: 1 });
   },
 
   async "close ends the calls that wait"(hit) {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { performance } from "node:perf_hooks";
 import process from "node:process";
+import tls from "node:tls";
 import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
 
 const [address, other] = process.argv.slice(2);
@@ -14,11 +15,15 @@ fs.copyFileSync("ca.pem", files.ca);
 const wrongName = { code: "ERR_TLS_CERT_ALTNAME_INVALID" };
 let now = 0;
 performance.now = () => now;
+let newestSocket;
+const { connect } = tls;
+tls.connect = (...all) => (newestSocket = connect(...all));
 
 function resumes(where = address, options = files) {
   return Hit.with(where, options, async (hit) => {
+    const socket = newestSocket;
     assert.equal(String(await hit.ask("x")), "x");
-    return hit.socket.isSessionReused();
+    return socket.isSessionReused();
   });
 }
 

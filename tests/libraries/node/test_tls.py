@@ -57,7 +57,7 @@ router.close();
 def test_a_certificate_for_another_host_is_refused_even_if_the_runtime_accepts_it(site):
     site.worker("--builtin", "echo")
     address = site.tls_listener("--wait", "30s")
-    client = ("node", "--require", site.write("runtime.cjs", CARELESS_RUNTIME), LIBRARIES / "node/zhit.mjs")
+    client = ("node", "--require", site.write("runtime.cjs", CARELESS_RUNTIME), Path(__file__).with_name("command.mjs"))
     files = {"ZHIT_CERTIFICATE": "own.pem", "ZHIT_CA": "ca.pem"}
     assert site.run(*client, address, "hello", env=files) == "hello\n"
     site.run(*client, address.replace("localhost", "127.0.0.1"), "hello", env=files, code=1)
