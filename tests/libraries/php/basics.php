@@ -2,7 +2,7 @@
 
 /**
  * Options are clean, and only one process uses a Hit after a fork: basics.php ADDRESS_OF_THE_MOCK.
- * It names the classes without their namespace, as pages for older releases do.
+ * It names the classes without their namespace, as docs/deploy.md does.
  */
 
 declare(strict_types=1);
@@ -20,7 +20,7 @@ function fails(string $kind, callable $call): bool
 {
     try {
         $call();
-    } catch (Exception $why) {
+    } catch (Throwable $why) {
         return $why instanceof $kind;
     }
     return false;
@@ -44,7 +44,8 @@ check($options(label: 'ab' . str_repeat('€', 100000)) === 'label=ab' . str_rep
 check($options(label: "a\xffb") === 'label=ab');
 $sent = $options(pool: 'p', ttl: 60, hit: 'k', wait: 0, timeout: '2s');
 check($sent === "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s");
-check($options("pool=p\nttl=1m", wait: 0.25) === "pool=p\nttl=1m\nwait=250ms");
+check($options(wait: 0.25) === 'wait=250ms');
+check(fails(TypeError::class, fn () => $options('pool=p')));
 foreach (['pool', 'ttl', 'hit', 'wait', 'timeout'] as $name) {
     check(fails(InvalidArgumentException::class, fn () => $options(...[$name => "1s\nttl=1h"])));
 }

@@ -98,7 +98,7 @@ thrown(UnexpectedValueException::class, 'not valid Unicode', fn () => $shop->cal
 $mirror = new class ($address) extends Hit {
     public string $sent = '';
 
-    public function ask(mixed $request): string
+    public function askWithoutJoining(string $request): string
     {
         return str_replace('"args":', '"value":', $this->sent = $request);
     }

@@ -64,7 +64,7 @@ $cases = [
         }
         same(Hit::with($address, fn (Hit $next) => $next->ask('count')), '1');
         $lost = thrown(Lost::class, 'not read to the end', fn () => $hit->ask('next'));
-        same([$lost->code, $lost->answered, $lost->mayHaveRun, $lost->may_have_run], [6, 1, 2, 2]);
+        same([$lost->code, $lost->answered, $lost->mayHaveRun], [6, 1, 2]);
     },
     'block' => function (string $address): void {
         thrown(DomainException::class, '', function () use ($address, &$kept): void {
@@ -74,22 +74,6 @@ $cases = [
             }, label: 'a block');
         });
         thrown(Lost::class, 'closed', fn () => $kept->ask('next'));
-    },
-    'subclass-with-own-methods' => function (string $address): void {
-        $page = new class ($address) extends Hit {
-            public function close()
-            {
-                echo $this->ask('the destructor has called close()');
-            }
-
-            public function stream($request)
-            {
-                return $this->ask($request);
-            }
-        };
-        same($page->stream('count'), '1');
-        unset($page);
-        same((new Hit($address))->ask('count'), '1');
     },
     'server-answers-while-it-reads' => function (string $address): void {
         $hit = new Hit($address, pool: 'echo');

@@ -11,7 +11,7 @@ require $argv[1];
 set_error_handler(fn (int $level, string $message) => exit($message));
 foreach ([1, 2] as $version) {
     exec("rm -rf v?; mkdir v$version; cp own.pem ca.pem v$version; ln -sfn v$version secret");
-    echo (new Zhit\\Hit($argv[2], '', __DIR__ . '/secret/own.pem', __DIR__ . '/secret/ca.pem'))->ask("$version");
+    echo (new Zhit\\Hit($argv[2], certificate: __DIR__ . '/secret/own.pem', ca: __DIR__ . '/secret/ca.pem'))->ask("$version");
 }
 """
 
