@@ -133,7 +133,7 @@ def dead_worker(host):
     listener = host.base / "busy.sock"
     quiet = {"env": host.env, "stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     worker = subprocess.Popen([host.zhit, "worker", "--pool", "busy", "--builtin", "echo", "--slots", str(BUSY_SLOTS)], **quiet)
-    client = subprocess.Popen([host.zhit, "client", "--pool", "busy", "--listen", str(listener)], **quiet)
+    client = subprocess.Popen([host.zhit, "listen", str(listener), "--pool", "busy"], **quiet)
     host.wait_for(listener.exists, "the listener")
     with contextlib.ExitStack() as stack:
         hits = [stack.enter_context(Hit(str(listener))) for _ in range(BUSY_SLOTS)]

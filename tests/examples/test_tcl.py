@@ -26,7 +26,7 @@ class Website:
         self.workers = [site.worker(*self.flags)]
         self.path, self.port = site.folder / "page.sock", free_port()
         command = (sys.executable, ROOT / "examples/web/app.py", self.path, str(self.port))
-        self.app = site.start("zhit", "client", "--listen", self.path, "--wait", "2s", "--", *command, log="app")
+        self.app = site.start("zhit", "listen", self.path, "--wait", "2s", "--", *command, log="app")
         eventually("the web server listens", lambda: listens(self.port))
 
     def post(self, text):

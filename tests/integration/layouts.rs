@@ -69,7 +69,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
         "next.yaml",
         "cluster: shop\npools: {render: {slots: 2, handler: [sort]}}\n",
     );
-    let check = |now: &str, next: &str| host.zhit(&["--layout", now, "ping", "--check", next]).run();
+    let check = |now: &str, next: &str| host.zhit(&["--layout", now, "check", next]).run();
     // The current layout is invalid, but a corrected version can still be checked.
     let repaired = check(&now, &next)
         .code(0)
@@ -123,10 +123,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     );
     let changes = check(&next, &more).code(0).quiet().text();
     assert!(changes.contains("render") && changes.contains("count"), "{changes}");
-    let ended = host
-        .zhit(&["--cluster", "shop", "ping", "--check", EXAMPLES])
-        .run()
-        .code(0);
+    let ended = host.zhit(&["--cluster", "shop", "check", EXAMPLES]).run().code(0);
     assert!(ended.text().contains("examples.yaml is valid: 2 hosts"));
     let owners = ["alpha", "beta", "web"];
     owners
@@ -270,7 +267,7 @@ fn a_layout_can_come_from_a_pipe() {
     worker.signal(Signal::TERM);
     worker.wait().code(0);
     let layout = "cluster: desk\npools: {render: {handler: [cat]}}\n";
-    let check = host.zhit(&["ping", "--check", "-"]).stdin(layout).run().code(0);
+    let check = host.zhit(&["check", "-"]).stdin(layout).run().code(0);
     assert!(check.text().starts_with("stdin is valid"));
     let both = host.zhit(&["--layout", "-", "client"]).stdin(layout).run().code(2);
     both.says("cannot read both the layout and the request from stdin");
@@ -446,16 +443,14 @@ pools:
 #[test]
 fn check_prints_json() {
     let host = Host::new();
-    for command in [&["check", "-"][..], &["ping", "--check", "-"]] {
-        let check = host.zhit(&[command, &["--format", "json"]].concat());
-        let text = check
-            .stdin("cluster: default\npools: {a: {handler: [cat]}}\n")
-            .run()
-            .code(0)
-            .text();
-        let object: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-        assert!(object["kind"] == "check" && object["pools"] == 1, "{text}");
-    }
+    let check = host.zhit(&["check", "-", "--format", "json"]);
+    let text = check
+        .stdin("cluster: default\npools: {a: {handler: [cat]}}\n")
+        .run()
+        .code(0)
+        .text();
+    let object: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    assert!(object["kind"] == "check" && object["pools"] == 1, "{text}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ const SILENT_CLIENTS: usize = 200;
 /// Starts a metrics server for the host, and returns it with its address.
 pub(crate) fn serve(host: &Host) -> (Process, String) {
     let address = addresses(&["metrics"]).remove(0);
-    let mut server = host.zhit(&["ping", "--serve", &address, "--wait", NEVER]).start();
+    let mut server = host.zhit(&["metrics", &address, "--wait", NEVER]).start();
     server.wait_for_stderr("serving http://");
     (server, address)
 }

@@ -259,8 +259,8 @@ fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     cluster.wait_until_connected();
     let path = cluster.hosts[0].room().join("socket");
     let socket = path.to_str().expect("a path");
-    let command = ["--listen", socket, "--pool", "web", "--", "sleep", "1000"];
-    let mut listener = cluster.hosts[0].client(&command).start();
+    let command = ["listen", socket, "--pool", "web", "--", "sleep", "1000"];
+    let mut listener = cluster.hosts[0].zhit(&command).start();
     let mut client = Client::connect(&path);
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     client.send(b"c");

@@ -62,7 +62,7 @@ fn top_prints_plain_text_without_a_terminal() {
     let host = Host::serving(2, &["--pool", "pages", "--builtin", "echo"]);
     host.client(&["--pool", "pages", "a", "b", "c"]).run().code(0);
     host.wait_for_slots(2);
-    let watch = ["ping", "--watch", "--count", "2", "--interval", "100ms"];
+    let watch = ["top", "--count", "2", "--interval", "100ms"];
     let text = host.zhit(&watch).run().code(0).quiet().text();
     assert_eq!(
         text.matches("default: 1 host, 2 slots: 2 idle, 0 busy; 0 waiting\n")

@@ -122,7 +122,7 @@ fn a_listener_says_that_it_may_not_create_its_socket() {
     chown(&dir, Some(OTHER), Some(OTHER)).expect("another owner");
     // Drop the capability that lets root write to any directory.
     let without = ["--bounding-set=-dac_override", "--inh-caps=-dac_override"];
-    let words = [&without[..], &[env!("CARGO_BIN_EXE_zhit"), "client", "--listen"]].concat();
+    let words = [&without[..], &[env!("CARGO_BIN_EXE_zhit"), "listen"]].concat();
     let refused = host.run_program("setpriv", &words).arg(dir.join("socket")).run();
     refused
         .code(2)

@@ -472,11 +472,11 @@ fn a_worker_is_found_after_the_machine_was_renamed() {
     host.wait_for_elected_broker_to_exit();
 }
 
-/// The machine is renamed after `ping --serve` has started.
+/// The machine is renamed after `zhit metrics` has started.
 fn the_health_check_follows_a_change_of_hostname() {
     let host = Host::new();
     let script = r#"
-        ip link set lo up; hostname before; : >$ROOM/log; "$0" ping --serve 9420 2>$ROOM/log & server=$!
+        ip link set lo up; hostname before; : >$ROOM/log; "$0" metrics 9420 2>$ROOM/log & server=$!
         until grep -q "serving http" $ROOM/log; do :; done
         hostname after; "$0" worker -- cat & worker=$!
         until exec 3<>/dev/tcp/127.0.0.1/9420; printf 'GET /healthz HTTP/1.0\r\n\r\n' >&3; grep " 200 " <&3; do :; done
@@ -502,7 +502,7 @@ fn processes_agree_which_host_they_are_when_its_address_comes_and_goes() {
     worker.wait_for_stderr("serves pool b");
     let socket = beta.room().join("pages");
     let path = socket.to_str().expect("a path in UTF-8");
-    let mut listener = start(&["client", "--pool", "b", "--wait", "5s", "--listen", path]);
+    let mut listener = start(&["listen", path, "--pool", "b", "--wait", "5s"]);
     listener.wait_for_stderr("each connection is a Hit");
     let client = ["client", "--pool", "b", "--wait", "5s", "hi"];
     let check_service = |when| {

@@ -106,7 +106,7 @@ impl Remote {
     fn listen(&mut self, options: &[&str]) -> u16 {
         let port = reserve_port();
         let address = format!("127.0.0.1:{port}");
-        let mut listener = self.host.client(&[&["--listen", &address], options].concat()).start();
+        let mut listener = self.host.zhit(&[&["listen", &address], options].concat()).start();
         listener.wait_for_stderr("is a Hit");
         self.listeners.push(listener);
         port

@@ -60,7 +60,7 @@ fn listener(host: &Host, options: &[&str]) -> (Process, String) {
     let address = addresses(&["listener"]).remove(0);
     let [certificate, key, ca] = ["lib.pem", "lib.key", "ca.pem"].map(|name| file(host, name));
     let files = ["--tls-cert", &certificate, "--tls-key", &key, "--tls-clients", &ca];
-    let words = [&["client", "--listen", &address], &files[..], options].concat();
+    let words = [&["listen", &address], &files[..], options].concat();
     let mut listener = host.zhit(&words).start();
     listener.wait_for_stderr("is a Hit");
     (listener, address)

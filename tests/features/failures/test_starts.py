@@ -82,7 +82,7 @@ def is_busy(frames: bytes) -> bool:
         "serve --listen app.sock -- false",
         "listen app.sock --layout typo.yaml",
         "listen app.sock -- ./missing",
-        "client --listen app.sock --wait never",
+        "listen app.sock --wait never",
     ],
 )
 def test_a_failed_start_tells_all_queued_callers_that_it_is_busy(site: Site, held: socket.socket, command: str) -> None:

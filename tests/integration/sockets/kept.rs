@@ -23,7 +23,7 @@ struct Site {
 impl Site {
     fn new(host: Host, options: &[&str]) -> Self {
         let address = addresses(&["listener"]).remove(0);
-        let mut listener = host.client(&[&["--listen", &address], options].concat()).start();
+        let mut listener = host.zhit(&[&["listen", &address], options].concat()).start();
         listener.wait_for_stderr("is a Hit");
         Self {
             host,
@@ -145,7 +145,7 @@ fn idle_connections_give_way_to_new_ones() {
     let host = host_with_one_slot();
     let address = addresses(&["listener"]).remove(0);
     // This limit leaves room for one client.
-    let script = format!("ulimit -n 67; exec zhit client --listen {address}");
+    let script = format!("ulimit -n 67; exec zhit listen {address}");
     let mut listener = host.run_program("sh", &["-c", &script]).start();
     listener.wait_for_stderr("is a Hit");
     let site = Site {

@@ -127,10 +127,10 @@ fn the_flags_set_the_group_and_mode_of_the_socket() {
     let found = fs::symlink_metadata(site.path()).expect("the socket");
     assert_eq!((found.mode() & 0o777, found.gid()), (0o640, group));
     let path = site.path();
-    let second = site.host.client(&["--listen", path.to_str().expect("a path")]).run();
+    let second = site.host.zhit(&["listen", path.to_str().expect("a path")]).run();
     second.code(2).says("another process listens on");
     assert!(UnixStream::connect(&path).is_ok(), "the first listener still accepts");
-    let unknown = site.host.client(&["--listen", "x", "--group", "no-such-group"]).run();
+    let unknown = site.host.zhit(&["listen", "x", "--group", "no-such-group"]).run();
     unknown.code(2).says("there is no group no-such-group");
     site.stop();
 }
@@ -140,7 +140,7 @@ fn a_listener_does_not_replace_a_file() {
     let host = Host::new();
     let file = host.room().join("notes");
     fs::write(&file, "my notes").expect("a file");
-    let refused = host.client(&["--listen"]).arg(&file).run();
+    let refused = host.zhit(&["listen"]).arg(&file).run();
     refused.code(2).says("notes exists and is not a socket; move it away");
     assert_eq!(fs::read_to_string(&file).expect("the file"), "my notes");
     host.stop();
@@ -222,11 +222,11 @@ fn a_slow_reader_frees_its_slot_after_the_last_reply() {
 fn flags_without_effect_are_refused() {
     let host = Host::new();
     for (words, flag) in [
-        (&["--mode", "600", "a"][..], "--mode"),
-        (&["--limit", "5"], "--limit"),
-        (&["--listen", "x", "--handler", "cat"], "--handler"),
+        (&["client", "--mode", "600", "a"][..], "--mode"),
+        (&["client", "--limit", "5"], "--limit"),
+        (&["listen", "x", "--handler", "cat"], "--handler"),
     ] {
-        host.client(words)
+        host.zhit(words)
             .run()
             .code(2)
             .says(&format!("unexpected argument '{flag}'"));
@@ -241,7 +241,7 @@ fn a_listener_uses_the_socket_it_inherits_or_makes_one_if_that_is_missing() {
         let path = host.room().join(socket);
         let name = path.to_str().expect("a path");
         let zhit = env!("CARGO_BIN_EXE_zhit");
-        let words = [name, socket, zhit, "client", "--listen", name];
+        let words = [name, socket, zhit, "listen", name];
         let mut listener = host.run_program(&activate, &words).start();
         listener.wait_for_stderr("is a Hit");
         assert!(text(Client::connect(&path).ask(b"x")).ends_with("request 1"));

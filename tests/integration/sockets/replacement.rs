@@ -32,8 +32,8 @@ impl Manager {
             .set_read_timeout(Some(Duration::from_millis(50)))
             .expect("a limit");
         let path = host.room().join("socket");
-        let listen = ["--listen", path.to_str().expect("a path")];
-        let listener = host.client(&[&listen, options].concat());
+        let listen = ["listen", path.to_str().expect("a path")];
+        let listener = host.zhit(&[&listen, options].concat());
         let listener = listener.env("NOTIFY_SOCKET", &address).start();
         let manager = Self(manager);
         assert_eq!(manager.next(), "READY=1\n");
@@ -168,7 +168,7 @@ fn a_next_process_that_exits_too_early_leaves_the_socket_to_the_current_one() {
     install(&mut host, &fs::read(zhit).expect("zhit"));
     let mut listener = listen(&host, "socket", &[]);
     let script = format!(
-        "#!/bin/sh\necho $$ >$ROOM/next\nexec 4<&0 </dev/null\nln -s . $ROOM/here\nexec {zhit} client --listen $ROOM/here/socket\n"
+        "#!/bin/sh\necho $$ >$ROOM/next\nexec 4<&0 </dev/null\nln -s . $ROOM/here\nexec {zhit} listen $ROOM/here/socket\n"
     );
     install(&mut host, script.as_bytes());
     host.install(zhit);

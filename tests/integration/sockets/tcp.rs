@@ -13,7 +13,7 @@ use support::site::{Client, Reply, server, text};
 fn site(slots: u32, options: &[&str]) -> (Host, Process, String) {
     let host = Host::serving(slots, &["--server", "--", server()]);
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.client(&[&["--listen", &address], options].concat()).start();
+    let mut listener = host.zhit(&[&["listen", &address], options].concat()).start();
     listener.wait_for_stderr("is a Hit");
     (host, listener, address)
 }
@@ -57,7 +57,7 @@ fn a_tcp_client_that_closes_its_connection_gives_up() {
 #[test]
 fn only_local_programs_may_connect_without_encryption() {
     let host = Host::new();
-    let listen = |words: &[&str]| host.client(&[&["--listen"], words].concat()).run().code(2);
+    let listen = |words: &[&str]| host.zhit(&[&["listen"], words].concat()).run().code(2);
     listen(&["0.0.0.0:7501"]).says("--tls-cert");
     listen(&["192.0.2.1:7501", "--insecure"]).says("does not have that address");
     listen(&["./a:1", "--insecure"]).says("path of a Unix socket");
@@ -88,7 +88,7 @@ fn a_listener_exits_promptly_after_it_has_continued_a_session() {
 fn continue_session_elsewhere() -> Ended {
     let (host, listener, address) = site(2, &["--wait", "5s"]);
     let other = addresses(&["other"]).remove(0);
-    let mut second = host.client(&["--listen", &other]).start();
+    let mut second = host.zhit(&["listen", &other]).start();
     second.wait_for_stderr("is a Hit");
     let begin = |address: &str, options: &str| {
         let mut client = Client::connect_to(address);
@@ -131,7 +131,7 @@ fn continue_session_elsewhere() -> Ended {
 fn a_raw_client_gets_an_error_if_its_listener_dies() {
     let host = Host::with_script(1, &[], "echo part; cat");
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.client(&["--listen", &address, "--framing", "raw"]).start();
+    let mut listener = host.zhit(&["listen", &address, "--framing", "raw"]).start();
     listener.wait_for_stderr("is a Hit");
     let mut client = TcpStream::connect(&address).expect("the listener");
     client.write_all(b"x").expect("the listener reads");
@@ -145,7 +145,7 @@ fn a_raw_client_gets_an_error_if_its_listener_dies() {
 fn clients_wait_if_the_listener_has_too_few_descriptors() {
     let host = Host::serving(2, &["--builtin", "whoami"]);
     let address = addresses(&["listener"]).remove(0);
-    let script = format!("ulimit -n 128; exec zhit client --listen {address}");
+    let script = format!("ulimit -n 128; exec zhit listen {address}");
     let mut listener = host.run_program("sh", &["-c", &script]).start();
     listener.wait_for_stderr("is a Hit");
     let clients: Vec<_> = (0..100).map(|_| Client::connect_to(&address)).collect();

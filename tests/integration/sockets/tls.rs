@@ -86,9 +86,9 @@ fn a_listener_with_tls_serves_only_clients_with_a_certificate() {
     let host = Host::serving(1, &["--server", "--", server()]);
     let tls = Tls::new(&host.room()).expect("certificates");
     let address = addresses(&["listener"]).remove(0);
-    let mut flags = vec!["--listen", &address];
+    let mut flags = vec!["listen", &address];
     flags.extend(tls.listener_flags.iter().map(String::as_str));
-    let mut listener = host.client(&flags).start();
+    let mut listener = host.zhit(&flags).start();
     listener.wait_for_stderr("is a Hit");
     let ask = |config| -> io::Result<[u8; 12]> {
         let mut stream = StreamOwned::new(connection(config), TcpStream::connect(&address)?);
@@ -109,9 +109,9 @@ fn handshakes_that_time_out_are_logged_at_a_limited_rate() {
     let host = Host::serving(1, &["--server", "--", server()]);
     let tls = Tls::new(&host.room()).expect("certificates");
     let address = addresses(&["listener"]).remove(0);
-    let mut flags = vec!["--listen", &address];
+    let mut flags = vec!["listen", &address];
     flags.extend(tls.listener_flags.iter().map(String::as_str));
-    let mut listener = host.client(&flags).start();
+    let mut listener = host.zhit(&flags).start();
     listener.wait_for_stderr("is a Hit");
     let connect = || TcpStream::connect(&address).expect("a connection");
     let mut stalled = connect();

@@ -246,7 +246,7 @@ class Site:
         address = address if ":" in address else str(self.folder / address)
         (self.folder / "listener.log").touch()
         before = self.log("listener").count("is a Hit")
-        self.start("zhit", "client", *arguments, "--listen", address, log="listener", env={"ZHIT_LOG": "info"})
+        self.start("zhit", "listen", address, *arguments, log="listener", env={"ZHIT_LOG": "info"})
         eventually("the listener accepts clients", lambda: self.log("listener").count("is a Hit") > before)
         return address
 

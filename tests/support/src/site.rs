@@ -83,7 +83,7 @@ impl SocketHost {
 pub fn listen(host: &Host, name: &str, options: &[&str]) -> Process {
     let path = host.room().join(name);
     let path = path.to_str().expect("the path is not UTF-8");
-    let mut listener = host.client(&[&["--listen", path], options].concat()).start();
+    let mut listener = host.zhit(&[&["listen", path], options].concat()).start();
     listener.wait_for_stderr("is a Hit");
     listener
 }

@@ -165,7 +165,7 @@ impl Processes {
             Member::start(
                 &hosts,
                 number % hosts.len(),
-                [&owned(&["client", "--listen", address]), flags].concat(),
+                [&owned(&["listen", address]), flags].concat(),
             )
         };
         let listeners = vec![
