@@ -30,7 +30,6 @@ pub mod roles;
 mod serve;
 mod settings;
 mod shell;
-mod spellings;
 #[cfg(test)]
 mod tests;
 mod texts;

@@ -22,10 +22,8 @@ pub fn callers_of(command: &Command) -> Option<Callers> {
 
 /// Call this if the command line or its layout is invalid.
 pub(super) fn on_usage_error(words: &[OsString]) {
-    // `zhit client --listen` is the old spelling of `zhit listen`.
-    let is_listening = |word: &str| matches!(word, "serve" | "listen" | "--listen") || word.starts_with("--listen=");
-    let own_words = words.iter().skip(1).take_while(|word| *word != "--");
-    if own_words.filter_map(|word| word.to_str()).any(is_listening) {
+    let mut own_words = words.iter().skip(1).take_while(|word| *word != "--");
+    if own_words.any(|word| word == "serve" || word == "listen") {
         refuse(Callers::Unknown, clock::now());
     }
 }

@@ -139,19 +139,9 @@ fn the_help_lists_all_commands_in_groups() {
 }
 
 #[test]
-fn old_spellings_have_the_options_of_the_new_commands() {
-    for (old, new) in [
-        (
-            "client --wait 1s --listen s --mode 660 app",
-            "listen s --mode 660 --wait 1s -- app",
-        ),
-        ("ping --watch --pool a --count 2", "top --count 2 --pool a"),
-        ("ping --serve 9420 --wait 1s", "metrics 9420 --wait 1s"),
-        ("ping --hits", "status --hits"),
-    ] {
-        let read = |line| read(&format!("zhit {line}")).expect(line);
-        assert_eq!(read(old), read(new));
-    }
+fn status_is_another_name_for_ping() {
+    let read = |line| read(line).expect(line);
+    assert_eq!(read("zhit status --hits"), read("zhit ping --hits"));
 }
 
 #[test]

@@ -135,12 +135,12 @@ fn named_pool(pid: u32, home: &RuntimePath) -> Option<String> {
     Some(state.pool)
 }
 
-/// Whether this process, which has created a socket, runs `zhit listen` or its old spelling, `zhit client --listen`.
+/// Whether this process, which has created a socket, runs `zhit listen`.
 fn is_zhit_listen(pid: u32) -> bool {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let mut words = line.split(|byte| *byte == 0).skip(1);
-    let command = words.find(|word| matches!(*word, b"serve" | b"listen" | b"client"));
-    command.is_some_and(|command| command != b"serve")
+    let command = words.find(|word| matches!(*word, b"serve" | b"listen"));
+    command.is_some_and(|command| command == b"listen")
 }
 
 fn serving_pool(socket: &PoolSocket, dir: &RuntimeDir) -> Option<String> {
