@@ -41,6 +41,9 @@ const LOCAL: &str = "Without a worker";
 /// if the required flag conflicts with another one on the command line.
 const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 
+/// Flags that concern only requests and replies, which `--hold`, `--open` and `--close` do not have.
+const OF_REQUESTS: [&str; 4] = ["timeout", "route", "format", "json"];
+
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("client"), after_long_help = texts::after_long_help("client"))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -146,12 +149,12 @@ struct HitUseArgs {
                      Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
                      started. If the Hit is lost or closed first, zhit stops the command and the programs that it started."
     )]
-    #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], requires = "requests")]
+    #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], conflicts_with_all = OF_REQUESTS, requires = "requests")]
     hold: bool,
     /// Open a Hit for other commands, and print its KEY
     ///
     /// The Hit ends when you close it, or when no command has used it for the --ttl, which is 10m by default.
-    #[arg(long, conflicts_with_all = ["requests", "lines", "local", "hit", "close"])]
+    #[arg(long, conflicts_with_all = ["requests", "lines", "local", "hit", "close"], conflicts_with_all = OF_REQUESTS)]
     open: bool,
     #[arg(help = "Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]")]
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitName>, conflicts_with_all = ["local", "close"])]
@@ -160,7 +163,7 @@ struct HitUseArgs {
     ///
     /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster
     /// with keys, a guest can end only its own Hits, while an operator can end any.
-    #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local"])]
+    #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local", "label"], conflicts_with_all = OF_REQUESTS)]
     close: Option<HitToClose>,
 }
 

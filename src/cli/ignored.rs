@@ -1,4 +1,5 @@
-//! Warns about flags that have no effect on their command. They are not errors, because existing scripts pass them.
+//! Warns about flags that have no effect here, but would with another layout, handler or terminal, and about those
+//! that a script passes to all its commands. Clap refuses a flag that can never apply.
 //!
 //! `cli/tests/flags.txt` lists where each flag has an effect, and a test compares that table with the rules here. Only
 //! a running client can compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
@@ -11,7 +12,6 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::limits::{INTERVAL, TTL};
-use zhit_core::protocol::route::Routing;
 
 use super::Command;
 use super::find::{APART, DEFAULT};
@@ -21,7 +21,7 @@ use super::settings::{configured_timing, default_pool};
 use super::verbose::would_garble_screen;
 use crate::broadcast::BroadcastOptions;
 use crate::client::call::Download;
-use crate::client::{ClientOptions, HitUse, Input};
+use crate::client::{ClientOptions, Input};
 use crate::inspect::{PingOptions, Task};
 use crate::layout::{Handler, Layout, PlaceInCluster};
 use crate::manage::Operation;
@@ -200,33 +200,11 @@ impl Rules<'_> {
                 "with --into -, which prints only the method's bytes",
             );
         }
-        let why = match options.hit_use {
-            HitUse::Own | HitUse::Use(_) => return,
-            HitUse::Hold(_) => "with --hold, which sends no requests; give it to each zhit client of the command",
-            HitUse::Open => "with --open, which sends no requests; give it to each zhit client --hit",
-            HitUse::Close(_) => {
-                self.ignore(&["label"], "with --close");
-                "with --close, which sends no requests"
-            }
-        };
-        self.ignore(&["format", "json"], why);
-        // A client that sends no requests only talks to the broker.
-        if options.hit.routing != Routing::Broker {
-            self.ignore(&["route"], why);
-        }
-        if options.hit.timeout != self.layout.client.timeout {
-            self.ignore(&["timeout"], why);
-        }
     }
 
     fn broadcast(&mut self, options: &BroadcastOptions) {
         let place = &options.place;
-        let config = &options.config;
         self.place(place);
-        if config.batch.is_none() && self.names_ignored {
-            let text = "cannot skip workers that are asked at the same time; add --batch, such as --batch 1";
-            self.warn("stop-after", || text.to_owned());
-        }
         if self.explicit.has("host") && may_mean_target(options, self.layout) {
             let host = &place.host;
             self.warn("host", || {
@@ -242,11 +220,8 @@ impl Rules<'_> {
         if would_garble_screen(task) {
             self.ignore(&["verbose"], "on the live screen; redirect stderr to a file");
         }
-        // Clap does not check that --hops is present if another flag conflicts with it.
-        self.ignore(&["request"], "without --hops");
         match task {
             Task::Ping if options.interval != INTERVAL => self.rounds(options.count),
-            Task::Votes => self.ignore(&["wait", "pool"], "with --vote, which reads the votes from files"),
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             _ => {}
         }
@@ -255,17 +230,7 @@ impl Rules<'_> {
     fn manage(&mut self, operation: &Operation, options: &PingOptions) {
         self.place(&options.place);
         if matches!(operation, Operation::Close(_)) {
-            let flags = [
-                "pool",
-                "timeout",
-                "ttl",
-                "label",
-                "route",
-                "format",
-                "json",
-                "progress",
-                "wide-pipes",
-            ];
+            let flags = ["pool", "ttl", "progress", "wide-pipes"];
             self.ignore(&flags, "with --close ID, which ends this Hit unconditionally");
         }
     }

@@ -121,8 +121,7 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
-    if is_connect_with_handler(&error) {
-        let tip = format!("--connect names a server of yours, not a broker: {ADDRESS_TIP}");
+    if let Some(tip) = combination_tip(&error) {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     pointing_to_short_help(error)
@@ -137,12 +136,27 @@ fn command_tip(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether `--connect` conflicts with a program or builtin, which suggests that it was meant for a broker's address.
-fn is_connect_with_handler(error: &clap::Error) -> bool {
+/// Advice about flags that exclude or require each other.
+fn combination_tip(error: &clap::Error) -> Option<String> {
     let flags = [ContextKind::InvalidArg, ContextKind::PriorArg].map(|kind| error.get(kind));
     let flags: String = flags.into_iter().flatten().map(ToString::to_string).collect();
-    let has_handler = flags.contains("CMD") || flags.contains("--builtin");
-    error.kind() == ErrorKind::ArgumentConflict && flags.contains("--connect") && has_handler
+    let among = |names: &[&'static str]| names.iter().copied().find(|name| flags.contains(name));
+    match error.kind() {
+        ErrorKind::ArgumentConflict if flags.contains("--connect") && among(&["CMD", "--builtin"]).is_some() => Some(
+            format!("--connect names a server of yours, not a broker: {ADDRESS_TIP}"),
+        ),
+        ErrorKind::ArgumentConflict => {
+            let hit_use = among(&["--hold", "--open", "--close"])?;
+            let flag = among(&["--timeout", "--route", "--format", "--json"])?;
+            Some(format!(
+                "{hit_use} sends no requests; remove {flag}, or move it to the clients that send them"
+            ))
+        }
+        ErrorKind::MissingRequiredArgument if flags.contains("--batch") => {
+            Some("add --batch 1 to ask one worker at a time, or --batch 100% to ask all at once".to_owned())
+        }
+        _ => None,
+    }
 }
 
 /// Whether the unknown flag is a single typo away from the one that clap suggests.

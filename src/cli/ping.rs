@@ -52,13 +52,13 @@ pub(super) struct PingArgs {
     #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready", "vote", "hops"])]
     hits: bool,
     /// Show which workers of this host consider the broker hung
-    #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready"])]
+    #[arg(long, conflicts_with_all = ["count", "interval", "wait", "wait_ready", "pool"])]
     vote: bool,
     /// Reserve a slot, and measure round trips to the broker and the slot, in microseconds
     #[arg(long, conflicts_with_all = ["target", "vote", "wait_ready"])]
     hops: bool,
     /// With --hops: also send this request to the slot's program in each round
-    #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "vote", "wait_ready"])]
+    #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "hits", "vote", "wait_ready", "workers", "remote_pools"])]
     request: Option<OsString>,
     /// Show only this pool, on any host [default: all]
     ///
@@ -126,7 +126,6 @@ pub(super) fn options(
     if args.pool.is_some()
         && args.wait_ready.is_none()
         && !args.hits
-        && !args.vote
         && target.as_ref().is_some_and(|target| target.worker.is_some())
     {
         return Err("cannot use --pool with a single worker: omit --pool, or name only the host".to_owned());

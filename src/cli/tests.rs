@@ -329,7 +329,18 @@ fn a_flag_without_its_required_flag_is_an_error() {
             &["--builtin echo", "--connect ./s"],
         ),
         ("worker", &["--warm 2"], &["--builtin echo"]),
-        ("ping", &["--request x"], &["alpha", "--vote", "--wait-ready 1s"]),
+        (
+            "ping",
+            &["--request x"],
+            &[
+                "alpha",
+                "--hits",
+                "--vote",
+                "--wait-ready 1s",
+                "--workers 2",
+                "--remote-pools",
+            ],
+        ),
     ];
     for (command, flags, others) in table {
         for (flag, other) in flags
@@ -341,6 +352,31 @@ fn a_flag_without_its_required_flag_is_an_error() {
             assert!(error.contains("cannot be used with") && error.contains(name), "{error}");
         }
     }
+}
+
+#[test]
+fn a_flag_that_can_never_apply_is_an_error() {
+    let refuses = |line: &str, advice: &str| {
+        let error = error_of(&format!("zhit --host alpha {line}"));
+        assert!(error.contains(advice), "{line}: {error}");
+    };
+    let closes = [
+        "--close alpha/00112233445566778899aabbccddeeff",
+        "--close 0011223344556677",
+    ];
+    for hit_use in [&["--hold x", "--open"], &closes[..]].concat() {
+        for flag in ["--timeout 5s", "--route broker", "--format json", "--json"] {
+            refuses(&format!("client {flag} {hit_use}"), "move it to the clients");
+            refuses(&format!("client {hit_use} {flag}"), "move it to the clients");
+        }
+    }
+    for close in closes {
+        refuses(&format!("client --label night {close}"), "cannot be used with");
+    }
+    refuses("ping --vote --wait 1s", "cannot be used with");
+    refuses("ping --vote --pool web", "cannot be used with");
+    refuses("broadcast --stop-after 1 x", "--batch 1");
+    assert!(read("zhit client --timeout 5s --json --label night x").is_ok());
 }
 
 #[test]

@@ -216,21 +216,13 @@ fn each_flag_has_an_effect_or_a_warning_or_is_declared_harmless() {
 #[test]
 fn a_flag_that_repeats_what_holds_has_no_warning() {
     let _dir = enter_directory();
-    fs::write(
-        "own.yaml",
-        "cluster: a\nclient: {pool: web, timeout: 7s}\ntiming: {patience: 7s}\n",
-    )
-    .unwrap();
+    fs::write("own.yaml", "cluster: a\nclient: {pool: web}\ntiming: {patience: 7s}\n").unwrap();
     for (command, line) in [
-        ("client", "--open --format text --route auto"),
-        ("client", "--layout own.yaml --hold --timeout 7s true"),
         ("listen", "--layout own.yaml --patience 7s app.sock"),
         ("client", "--layout own.yaml --local --pool web --cluster a x"),
         ("client", "--local --pool default --cluster default x"),
         ("broadcast", "--layout open.yaml --host alpha x"),
         ("broadcast", "--layout open.yaml --host beta --to alpha x"),
-        ("client", "--hold --route broker true"),
-        ("ping", "--vote --wait 5s"),
         ("keygen", "--key new.key --out new.key"),
     ] {
         assert_eq!(

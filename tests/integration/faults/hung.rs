@@ -75,7 +75,7 @@ fn a_held_hit_survives_a_hung_broker() {
         "{} client --interval 100ms --route broker x",
         env!("CARGO_BIN_EXE_zhit")
     );
-    let hold = [&SHORT_SILENCE[..], &["--route", "broker", "--hold", "--", "sh", "-c"]].concat();
+    let hold = [&SHORT_SILENCE[..], &["--hold", "--", "sh", "-c"]].concat();
     let holder = host.client(&hold).arg(format!("{ask} && {ask}")).start();
     host.wait_for_file("started");
     signal(broker, Signal::STOP);
@@ -237,7 +237,7 @@ fn the_files_of_a_thousand_dead_workers_do_not_block_the_next_broker() {
 #[test(wide("CPU time"))]
 fn ping_shows_the_votes() {
     let host = host_with_workers(3, "cat");
-    let shown = host.zhit(&["ping", "--vote", "--wait", NEVER]).run().code(0);
+    let shown = host.zhit(&["ping", "--vote"]).run().code(0);
     assert!(
         shown
             .text()
@@ -249,7 +249,7 @@ fn ping_shows_the_votes() {
     signal(broker, Signal::STOP);
     // The votes disappear once the workers have replaced the broker, so the test may miss them.
     eventually("a vote, or the next broker", || {
-        let shown = host.zhit(&["ping", "--vote", "--wait", "50ms"]).run();
+        let shown = host.zhit(&["ping", "--vote"]).run();
         (shown.text().contains("hangs\n") || host.elected_broker() != Some(broker)).then_some(())
     });
     wait_for_next_broker(&host, broker, 3);
