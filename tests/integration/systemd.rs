@@ -39,8 +39,8 @@ fn broker_and_worker_notify_the_service_manager_when_they_serve_and_when_they_st
     host.stop();
 }
 
-/// The shell assignments with which a service feeds its watchdog.
-const FEEDS: &str = "ZHIT_WATCHDOG=1 WATCHDOG_PID=$$";
+/// The shell assignment with which systemd addresses the watchdog to a service.
+const FEEDS: &str = "WATCHDOG_PID=$$";
 
 /// Starts a service that has a watchdog. The service's shell expands `variables`.
 fn start_with_watchdog(host: &Host, arguments: &str, variables: &str) -> (Process, UnixDatagram) {
@@ -98,7 +98,7 @@ fn the_successor_of_a_listener_takes_over_the_watchdog() {
 #[test]
 fn a_watchdog_of_another_process_or_of_a_wrapper_is_left_alone() {
     let host = Host::new();
-    for variables in ["ZHIT_WATCHDOG=1 WATCHDOG_PID=1", "WATCHDOG_PID=$$"] {
+    for variables in ["WATCHDOG_PID=1", "ZHIT_WATCHDOG=0 WATCHDOG_PID=$$"] {
         let (service, manager) = start_with_watchdog(&host, "broker", variables);
         assert_eq!(next_message(&manager), "READY=1\n");
         let threads = zhit::os::heritage::other_threads(service.pid());

@@ -21,10 +21,8 @@ use crate::sync;
 const TIMEOUT_VARIABLE: &str = "WATCHDOG_USEC";
 const PID_VARIABLE: &str = "WATCHDOG_PID";
 
-/// Must be 1 for zhit to feed the watchdog.
-///
-/// Needed by: wrappers that feed it from their own health check and then `exec` zhit. zhit's messages would hide a
-/// failed check.
+/// Set to 0 by a wrapper that feeds the watchdog from its own health check and then runs `exec zhit`. zhit's messages
+/// would hide a failed check.
 const SWITCH_VARIABLE: &str = "ZHIT_WATCHDOG";
 
 /// Twice what systemd recommends, so that a listener's successor has time to send its first message.
@@ -76,7 +74,7 @@ pub fn start() -> Result<(), String> {
 
 /// The watchdog's timeout, if it is meant for this process and the user wants zhit to feed it.
 fn timeout() -> Option<Duration> {
-    if std::env::var_os(SWITCH_VARIABLE)? != "1" {
+    if std::env::var_os(SWITCH_VARIABLE).is_some_and(|switch| switch == "0") {
         return None;
     }
     let micros: u64 = std::env::var(TIMEOUT_VARIABLE).ok()?.parse().ok()?;
