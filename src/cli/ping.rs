@@ -65,8 +65,8 @@ pub(super) struct PingArgs {
     /// The exit code is 3 if the pool has no worker. Unreachable hosts and problems that a broker reports still count,
     /// even if they concern another pool.
     ///
-    /// With --wait-ready, zhit waits for this pool, and then shows all pools. With --hops, it measures a slot of this
-    /// pool instead of the default one.
+    /// With --wait-ready, zhit waits for this pool. With --hops, it measures a slot of this pool instead of the
+    /// default one.
     ///
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]

@@ -56,7 +56,7 @@ struct Series<'a> {
     has_answer_from_others: bool,
     /// Whether a worker, a slot or another host was missing, silent or hung.
     is_incomplete: bool,
-    /// Whether the last round found a worker of the [pool to show](only_pool).
+    /// Whether the last round found a worker of the pool that `--pool` names.
     has_found_pool: bool,
     /// The pools that had a worker in the last round, including those that are not shown.
     served_pools: BTreeSet<String>,
@@ -72,7 +72,7 @@ struct Series<'a> {
 pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit, Failure> {
     let screen = Screen::stdout();
     let host = inquirer.remote_target().unwrap_or(&options.place.host);
-    let advice = if only_pool(options).is_some() {
+    let advice = if options.pool.is_some() {
         // Another host may serve the pool, so the advice waits until all have answered.
         None
     } else if inquirer.remote_target().is_some() && (options.place.is_given || options.is_outside) {
@@ -102,8 +102,7 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit,
     let result = series.run();
     if options.format == Format::Text && options.target.is_none() {
         let layout = options.place.describe_layout();
-        // Needed by: scripts written for 0.13.0 that search the output for a pool, a host or a state. They would take
-        // these rows for local pools or workers.
+        // A script that searches the output for a pool or a state would mistake these rows for local ones.
         let pools = if screen.is_terminal() || options.lists_remote_pools {
             other_pools::table(series.others.pongs(), &series.served_pools, screen)
         } else {
@@ -112,15 +111,6 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit,
         print(&mut Output::Stdout, format!("{}\n{pools}", without_secrets(&layout)))?;
     }
     result
-}
-
-/// The pool to show, or `None` for all.
-fn only_pool(options: &PingOptions) -> Option<&str> {
-    // Needed by: scripts that read all pools from the output of `--wait-ready TIME --pool NAME`.
-    if options.wait_ready.is_some() {
-        return None;
-    }
-    options.pool.as_deref()
 }
 
 impl Series<'_> {
@@ -192,7 +182,7 @@ impl Series<'_> {
 
     /// Returns the exit code of a series that was answered, or an error about a pool without workers.
     fn conclude(&self) -> Result<Exit, Failure> {
-        match only_pool(self.options) {
+        match self.options.pool.as_deref() {
             Some(pool) if !self.has_found_pool => {
                 let why = pool::explain_missing(pool, self.options, &self.served_pools, &self.others);
                 Err(ExitError::with(Exit::Incomplete, why))
@@ -206,7 +196,7 @@ impl Series<'_> {
     fn narrow(&mut self, answer: &mut Answer) {
         let Answer::Pong(pong, _) = answer else { return };
         pools::add_served(pong, &mut self.served_pools);
-        if let Some(name) = only_pool(self.options) {
+        if let Some(name) = self.options.pool.as_deref() {
             pool::keep_only(name, pong);
             self.has_found_pool |= pong.workers_total > 0;
         }

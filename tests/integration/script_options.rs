@@ -119,7 +119,10 @@ fn ping_shows_one_pool_on_all_hosts() {
         .code(3)
         .says("no worker serves pool mail on alpha");
     let after_waiting = ping("--json --pool default --wait-ready 2m").code(0).text();
-    assert!(after_waiting.contains("mail"), "{after_waiting}");
+    assert!(
+        after_waiting.contains("default") && !after_waiting.contains("mail"),
+        "{after_waiting}"
+    );
     cluster.stop();
 }
 

@@ -1,7 +1,6 @@
 //! The table of the pools on other hosts. Pure.
 //!
-//! Needed by: scripts that pick the rows of the earlier tables by their first word. Every line here therefore begins
-//! with `@`, which no name contains.
+//! Every line begins with `@`, which no name contains, so that nobody mistakes it for a row of this host's tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -157,13 +157,11 @@ impl Report {
         }
         troubles.extend(drain_of(pong));
         text.extend(troubles.iter().map(|line| paragraph(line, self.screen)));
-        // Needed by: scripts that find the rows by their line numbers.
-        let gap = if self.screen.is_terminal() { "\n" } else { "" };
         if !pong.workers.is_empty() || dead_pools(pong).next().is_some() {
             text += &pools(pong, self.screen);
         }
         if !pong.workers.is_empty() {
-            text += gap;
+            text += "\n";
             text += &table(pong, self.screen);
         }
         if pong
@@ -171,7 +169,7 @@ impl Report {
             .iter()
             .any(|worker| worker.processes.list.iter().any(|process| process.number > 1))
         {
-            text += gap;
+            text += "\n";
             text += &process_table(pong).render(self.screen);
         }
         // The broker of a very large host lists only some of its workers.
@@ -231,7 +229,6 @@ fn pools(pong: &Pong, screen: Screen) -> String {
         headings.push("SANDBOX");
     }
     headings.push("STATE");
-    // Put the peak after the state, because scripts find the state by its column number.
     if has_peak {
         headings.push(">PEAK MEMORY");
     }
@@ -314,8 +311,7 @@ fn table(pong: &Pong, screen: Screen) -> String {
             worker.busy.to_string().into(),
             format!("{} ago", silence(worker)).into(),
         ];
-        // Needed by: scripts that find the workers with a problem by their additional column.
-        let ok = (has_state && screen.is_terminal()).then(|| "ok".into());
+        let ok = has_state.then(|| "ok".into());
         cells.extend(state(worker).or(ok));
         table.row(cells);
     }
