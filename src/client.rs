@@ -1,5 +1,6 @@
 //! `zhit client`: obtains a slot for a Hit, sends the requests, and prints the replies.
 
+mod byte_order_mark;
 pub mod call;
 mod comparison;
 pub mod exit_status;

@@ -55,7 +55,8 @@ pub(super) struct ClientArgs {
     requests: Vec<OsString>,
     /// Send each line of stdin as a request
     ///
-    /// The newline is not part of the request.
+    /// The newline is not part of the request, and neither is a UTF-8 byte order mark at the start of stdin. All other
+    /// bytes pass unchanged, even a carriage return. Input with a UTF-16 mark is refused.
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
     /// Send no more requests after one has failed

@@ -11,6 +11,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use zhit_core::session::{Session, describe};
 
+use super::byte_order_mark::{IsUtf16, MarkFilter};
 use super::meter::Meter;
 use super::pace::{NextRequest, Pace};
 use crate::client::Input;
@@ -19,9 +20,6 @@ use crate::os::PipeWidener;
 /// Stdin is read only if there is at least this much room. More room often follows soon, and small reads would make
 /// small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;
-
-/// The number of bytes at the start of stdin that are used to detect its encoding.
-const START_BYTES: usize = 4;
 
 /// How the rest of stdin is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +44,7 @@ pub(super) struct Source {
     stdin: Stdin,
     /// Whether the last request in `parts` is incomplete.
     is_mid_request: bool,
-    /// The first bytes of stdin, up to [`START_BYTES`].
-    start: Vec<u8>,
+    mark_filter: MarkFilter,
     widener: PipeWidener,
     pub(super) meter: Meter,
     pub(super) pace: Pace,
@@ -67,7 +64,7 @@ impl Source {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
             stdin,
             is_mid_request: stdin == Stdin::Whole,
-            start: Vec::new(),
+            mark_filter: MarkFilter::new(),
             widener: PipeWidener::new(widens_pipe),
             meter,
             pace,
@@ -165,9 +162,8 @@ impl Source {
         matches!(self.stdin, Stdin::Lines | Stdin::Whole | Stdin::Stream) && self.parts.is_empty() && has_room()
     }
 
-    /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most
-    /// once.
-    pub(super) fn read_stdin(&mut self, session: &Session) -> io::Result<Option<&'static str>> {
+    /// Reads from stdin once. Returns an empty block at its end, and `None` if nothing was available after all.
+    pub(super) fn read_stdin(&mut self, session: &Session) -> io::Result<Option<Bytes>> {
         let room = session.room().unwrap_or(0).min(CHUNK_BYTES_MAX);
         let mut buffer = Vec::with_capacity(room);
         match retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), spare_capacity(&mut buffer))) {
@@ -176,47 +172,34 @@ impl Source {
         };
         self.widener.on_transfer(rustix::stdio::stdin(), buffer.len());
         // Copy a small result, so that it does not keep the large buffer in memory.
-        let mut block = if buffer.len() < room / 4 {
+        Ok(Some(if buffer.len() < room / 4 {
             Bytes::copy_from_slice(&buffer)
         } else {
             Bytes::from(buffer)
-        };
-        if block.is_empty() && self.stdin == Stdin::Stream {
-            self.end_stream();
-            return Ok(None);
+        }))
+    }
+
+    /// Queues the requests in a block that [`read_stdin`](Self::read_stdin) has returned.
+    pub(super) fn on_read(&mut self, mut block: Bytes) -> Result<(), IsUtf16> {
+        let has_ended = block.is_empty();
+        if self.stdin == Stdin::Lines {
+            block = self.mark_filter.on_read(block)?;
+            while let Some(length) = memchr::memchr(b'\n', &block) {
+                self.parts.push_back((block.split_to(length), true));
+                block.advance(1);
+                self.is_mid_request = false;
+            }
         }
-        if block.is_empty() {
-            self.stdin = Stdin::Done;
-            self.parts.extend(self.is_mid_request.then(|| (Bytes::new(), true)));
-            return Ok(None);
-        }
-        let is_new = self.stdin == Stdin::Lines && encoding_warning(&self.start).is_none();
-        self.start.extend(block.iter().take(START_BYTES - self.start.len()));
-        while self.stdin == Stdin::Lines
-            && let Some(length) = block.iter().position(|byte| *byte == b'\n')
-        {
-            self.parts.push_back((block.split_to(length), true));
-            block.advance(1);
-        }
-        self.is_mid_request = self.stdin == Stdin::Whole || !block.is_empty();
         if !block.is_empty() {
             self.parts.push_back((block, false));
+            self.is_mid_request = true;
         }
-        Ok(if is_new { encoding_warning(&self.start) } else { None })
-    }
-}
-
-/// Returns a warning if these first bytes of stdin suggest an unsuitable encoding. zhit sends lines unchanged, because
-/// they need not be text.
-const fn encoding_warning(start: &[u8]) -> Option<&'static str> {
-    match start {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0] | [0, 1..=255, 0, 1..=255] => Some(
-            "stdin seems to be UTF-16, but --lines splits it at each byte 10, which garbles the requests; \
-             convert it first: iconv -f UTF-16 -t UTF-8",
-        ),
-        [0xef, 0xbb, 0xbf, ..] => Some(
-            "stdin begins with a byte order mark, which --lines sends as part of the first request; to remove it: tail -c +4",
-        ),
-        _ => None,
+        if has_ended && self.stdin == Stdin::Stream {
+            self.end_stream();
+        } else if has_ended {
+            self.stdin = Stdin::Done;
+            self.parts.extend(self.is_mid_request.then(|| (Bytes::new(), true)));
+        }
+        Ok(())
     }
 }

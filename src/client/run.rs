@@ -211,14 +211,16 @@ impl Client {
         match comparison.turn(clock::now(), &self.driver.session, &mut self.broker)? {
             None => return Ok(()),
             Some(ComparisonResult::Send) => {}
-            // The client leaves cleanly, so that the next one can use the Hit.
-            Some(ComparisonResult::Refuse(why)) => {
-                self.source = Source::new(&mut Input::Arguments(Vec::new()), Pace::default(), false);
-                self.mode = Mode::Refused(why);
-            }
+            Some(ComparisonResult::Refuse(why)) => self.refuse(why),
         }
         self.comparison = None;
         Ok(())
+    }
+
+    /// Leaves the Hit before the first request, and cleanly, so that the next client can use it.
+    fn refuse(&mut self, why: String) {
+        self.source = Source::new(&mut Input::Arguments(Vec::new()), Pace::default(), false);
+        self.mode = Mode::Refused(why);
     }
 
     /// Returns the exit code once everything has finished and all messages are printed.
@@ -373,13 +375,13 @@ impl Client {
             waker.drain();
         }
         if reads_stdin && ready.readable(readable) {
-            let warning = self.source.read_stdin(&self.driver.session).map_err(|error| {
+            let block = self.source.read_stdin(&self.driver.session).map_err(|error| {
                 format!(
                     "cannot read stdin: {error}; give requests as arguments, or redirect stdin from a readable file"
                 )
             })?;
-            if let Some(warning) = warning {
-                self.say(warning);
+            if let Some(Err(refusal)) = block.map(|block| self.source.on_read(block)) {
+                self.refuse(refusal.to_string());
             }
         }
         Ok(())

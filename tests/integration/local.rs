@@ -88,14 +88,18 @@ fn a_program_after_the_dashes_gets_a_hint() {
 }
 
 #[test]
-fn lines_in_another_encoding_get_a_warning() {
+fn lines_lose_a_utf_8_mark_and_are_refused_after_a_utf_16_mark() {
     let host = Host::new();
-    let lines = |input: &[u8]| host.client(&["--local", "--lines"]).stdin(input).run().code(0);
-    for utf16 in [b"\xff\xfea\0\n\0", b"\xfe\xff\0a\0\n", b"a\0b\0\n\0"] {
-        lines(utf16).says("iconv -f UTF-16");
+    let lines = |input: &[u8]| {
+        host.client(&["--local", "--builtin", "echo", "--lines"])
+            .stdin(input)
+            .run()
+    };
+    for utf16 in [b"\xff\xfea\0\n\0", b"\xfe\xff\0a\0\n"] {
+        lines(utf16).code(2).wrote("").says("iconv -f UTF-16");
     }
-    lines(b"\xef\xbb\xbfa\n").says("byte order mark");
-    lines(b"a\n\xff\xfe\n").quiet().wrote("World\nWorld\n");
+    lines(b"\xef\xbb\xbfa\r\nb").code(0).quiet().wrote("a\r\nb\n");
+    lines(b"a\0b\0\n").code(0).quiet().wrote("a\0b\0\n");
 }
 
 #[test]
