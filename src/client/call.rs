@@ -14,7 +14,6 @@ pub mod everywhere;
 mod floats;
 mod integers;
 mod json;
-mod mistakes;
 mod printing;
 mod reader;
 mod replacement;

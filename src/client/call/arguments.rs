@@ -9,9 +9,8 @@ use std::path::Path;
 use bytes::{Buf as _, Bytes};
 use zhit_core::text::{one_line, quoted, without_secrets};
 
-use super::data::{self, marker};
+use super::data::{self, Origin, marker};
 use super::json::Json;
-use super::mistakes::Origin;
 use crate::client::wire::{LINE_BYTES, MESSAGE_BYTES};
 
 /// Some editors put this at the start of a file.

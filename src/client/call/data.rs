@@ -1,11 +1,12 @@
 //! Encodes the user's JSON so that the server neither finds a marker in it nor rounds an integer.
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 
 use super::document::{Document, Kind, Value};
 use super::integers;
 use super::json::{Json, separate, write_text};
-use super::mistakes::{self, Origin};
+use super::syntax::Invalid;
 use crate::client::wire::DEPTH;
 
 /// Larger integers travel as markers.
@@ -14,11 +15,30 @@ const PLAIN_INTEGER_MAX: u64 = (1 << 53) - 1;
 /// Converting an integer takes quadratic time. Linux allows no longer word in a command line.
 const INTEGER_DIGITS_MAX: usize = 128 * 1024;
 
+/// Where the JSON was written.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    Shell,
+    File,
+}
+
 pub(super) fn encode(source: &Bytes, origin: Origin) -> Result<Json, String> {
-    let document = Document::parse(source.clone()).map_err(|invalid| mistakes::explain(source, invalid, origin))?;
+    let document = Document::parse(source.clone()).map_err(|invalid| explain(source, invalid, origin))?;
     let mut out = Vec::new();
     write(document.root(), 0, &mut out)?;
     Ok(Json::Written(out.into()))
+}
+
+fn explain(source: &[u8], invalid: Invalid, origin: Origin) -> String {
+    let cause = match (invalid, serde_json::from_slice::<IgnoredAny>(source)) {
+        (Invalid::Syntax { .. }, Err(error)) => format!("invalid JSON: {error}"),
+        _ => invalid.to_string(),
+    };
+    match (invalid, origin) {
+        (Invalid::Syntax { .. }, Origin::Shell) => format!("{cause}; put the JSON in single quotes, or use = for text"),
+        (Invalid::Encoding, Origin::File) => format!("{cause}; save the file as UTF-8"),
+        _ => cause,
+    }
 }
 
 fn write(value: Value<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {

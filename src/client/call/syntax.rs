@@ -18,20 +18,7 @@ pub(super) type Ends = BTreeMap<usize, usize>;
 pub(super) enum Invalid {
     Encoding,
     Depth,
-    Syntax { at: usize, expected: Expected },
-}
-
-/// What should have come next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Expected {
-    Value,
-    Key,
-    Colon,
-    Comma,
-    Digit,
-    /// The rest of a string.
-    Character,
-    End,
+    Syntax { at: usize },
 }
 
 impl fmt::Display for Invalid {
@@ -39,7 +26,7 @@ impl fmt::Display for Invalid {
         match self {
             Self::Encoding => f.write_str("its text is not UTF-8"),
             Self::Depth => write!(f, "it has more than {LINE_DEPTH} levels of brackets (LINE_DEPTH)"),
-            Self::Syntax { at, .. } => write!(f, "invalid JSON at byte {}", at + 1),
+            Self::Syntax { at } => write!(f, "invalid JSON at byte {}", at + 1),
         }
     }
 }
@@ -55,7 +42,7 @@ pub(super) fn check(source: &[u8]) -> Result<Ends, Invalid> {
     checker.value(0)?;
     checker.skip_space();
     if checker.at < source.len() {
-        return Err(checker.lacks(Expected::End));
+        return Err(checker.invalid());
     }
     Ok(checker.ends)
 }
@@ -90,8 +77,8 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    const fn lacks(&self, expected: Expected) -> Invalid {
-        Invalid::Syntax { at: self.at, expected }
+    const fn invalid(&self) -> Invalid {
+        Invalid::Syntax { at: self.at }
     }
 
     const fn next_byte(&self) -> Option<u8> {
@@ -120,13 +107,9 @@ impl Checker<'_> {
         self.skip(is_space);
     }
 
-    fn require(&mut self, byte: u8, expected: Expected) -> Result<(), Invalid> {
+    fn require(&mut self, byte: u8) -> Result<(), Invalid> {
         self.skip_space();
-        if self.eat(byte) {
-            Ok(())
-        } else {
-            Err(self.lacks(expected))
-        }
+        if self.eat(byte) { Ok(()) } else { Err(self.invalid()) }
     }
 
     fn value(&mut self, depth: usize) -> Result<(), Invalid> {
@@ -135,12 +118,12 @@ impl Checker<'_> {
             Some(b'[' | b'{') if depth == LINE_DEPTH => Err(Invalid::Depth),
             Some(b'[') => self.list(b']', |checker| checker.value(depth + 1)),
             Some(b'{') => self.list(b'}', |checker| checker.field(depth + 1)),
-            Some(b'"') => self.text(Expected::Value),
+            Some(b'"') => self.text(),
             Some(b'-' | b'0'..=b'9') => self.number(),
             _ => {
                 let is_next = |word: &&str| self.source[self.at..].starts_with(word.as_bytes());
                 let word = ["null", "true", "false"].into_iter().find(is_next);
-                self.at += word.ok_or(self.lacks(Expected::Value))?.len();
+                self.at += word.ok_or(self.invalid())?.len();
                 Ok(())
             }
         }
@@ -154,7 +137,7 @@ impl Checker<'_> {
         let mut is_first = true;
         while !self.eat(end) {
             if !is_first {
-                self.require(b',', Expected::Comma)?;
+                self.require(b',')?;
             }
             is_first = false;
             item(self)?;
@@ -169,8 +152,8 @@ impl Checker<'_> {
     }
 
     fn field(&mut self, depth: usize) -> Result<(), Invalid> {
-        self.text(Expected::Key)?;
-        self.require(b':', Expected::Colon)?;
+        self.text()?;
+        self.require(b':')?;
         self.value(depth)
     }
 
@@ -192,21 +175,17 @@ impl Checker<'_> {
     fn digits(&mut self) -> Result<(), Invalid> {
         let start = self.at;
         self.skip(|byte| byte.is_ascii_digit());
-        if self.at > start {
-            Ok(())
-        } else {
-            Err(self.lacks(Expected::Digit))
-        }
+        if self.at > start { Ok(()) } else { Err(self.invalid()) }
     }
 
-    fn text(&mut self, expected: Expected) -> Result<(), Invalid> {
-        self.require(b'"', expected)?;
+    fn text(&mut self) -> Result<(), Invalid> {
+        self.require(b'"')?;
         loop {
             self.skip(|byte| !matches!(byte, b'"' | b'\\' | ..b' '));
             if self.eat(b'"') {
                 return Ok(());
             }
-            let (_, length) = escape(&self.source[self.at..]).ok_or(self.lacks(Expected::Character))?;
+            let (_, length) = escape(&self.source[self.at..]).ok_or(self.invalid())?;
             self.at += length;
         }
     }

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use zhit_core::protocol::{Moment, Status};
 
 use super::batch::Batch;
-use super::data;
-use super::mistakes::Origin;
+use super::data::{self, Origin};
 use super::{Arguments, Call, Conversation, Download, Step, Stream, integers};
 use crate::client::wire::{BUFFERS, DEPTH, LINE_BYTES, LINE_DEPTH};
 use crate::term::Format;
@@ -127,7 +126,7 @@ fn json_arguments_stay_data() {
 fn invalid_arguments_are_explained() {
     for (words, why) in [
         (&["6"][..], "name=TEXT, name:=JSON"),
-        (&["a:=word"], "invalid JSON at byte 1"),
+        (&["a:=word"], "invalid JSON: expected value at line 1 column 1"),
         (&["a=1", "a:=2"], "same name"),
         (&["a@-", "b@/dev/stdin"], "only one"),
         (&[&format!(":={}", nested(DEPTH + 1))], "(DEPTH)"),
@@ -314,36 +313,21 @@ fn a_download_takes_the_pieces_or_else_the_bytes_result() {
 }
 
 #[test]
-fn a_json_error_names_the_mistake_and_advises_quotes_only_if_they_can_help() {
-    for (json, why, advises_quotes) in [
-        ("True", "byte 1: JSON has no True; write true", false),
-        ("[1,None]", "byte 4: JSON has no None; write null", false),
-        ("NaN", "JSON has no NaN", false),
-        ("[-Infinity]", "JSON has no -Infinity", false),
-        ("[1,2, ]", "trailing comma", false),
-        (r#"{"a":1,}"#, "trailing comma", false),
-        ("{'a':1}", "no single quotes", false),
-        ("007", r#""007" is not a JSON number"#, false),
-        ("[.5]", r#"".5" is not a JSON number"#, false),
-        ("[1.]", r#""1." is not a JSON number"#, false),
-        ("[1 2]", "a comma", false),
-        ("[1", "ends too early", false),
-        ("", "empty", false),
-        (r#""C:\data""#, "backslash", false),
-        ("\"a\nb\"", "control character", false),
-        (r#"{"a":tea}"#, r#""tea" lacks double quotes"#, false),
-        ("[1]//", "comments", false),
-        ("/tmp", "use = for text", false),
-        (&nested(LINE_DEPTH + 1), "(LINE_DEPTH)", false),
-        // These remain when a shell has removed the quotes, or has split the JSON at a space.
-        ("{a:1}", r#"the key "a" lacks double quotes"#, true),
-        ("tea", "use = for text", true),
-        ("[1,", "ends too early", true),
+fn a_json_error_names_its_place_and_the_remedy_for_the_shell() {
+    for (json, why) in [
+        ("[1,None]", "expected value at line 1 column 4"),
+        ("{a:1}", "key must be a string at line 1 column 2"),
+        ("[1,", "EOF while parsing"),
+        (r#""C:\data""#, "invalid escape"),
+        // zhit accepts a lone surrogate and a huge number, so neither may get the blame.
+        (r#"["\ud800",1e999,tea]"#, "at line 1 column 18"),
     ] {
         let error = arguments(&[&format!("a:={json}")]).unwrap_err();
         assert!(error.contains(why), "{error}");
-        assert_eq!(error.contains("the JSON in single quotes"), advises_quotes, "{error}");
+        assert!(error.ends_with("in single quotes, or use = for text"), "{error}");
     }
+    let error = arguments(&[&format!("a:={}", nested(LINE_DEPTH + 1))]).unwrap_err();
+    assert!(error.ends_with("(LINE_DEPTH)"), "{error}");
 }
 
 #[test]

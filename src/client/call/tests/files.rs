@@ -13,7 +13,7 @@ fn json_from_a_file_is_encoded_like_any_other() {
     );
     let error = arguments(&[":=@[\n tea]"]).unwrap_err();
     assert!(
-        error.ends_with(r#"line 2, column 2: the text "tea" lacks double quotes; add them"#),
+        error.ends_with("invalid JSON: expected ident at line 2 column 3"),
         "{error}"
     );
     assert!(arguments(&["a@-", "b:=@-"]).unwrap_err().contains("only one"));
