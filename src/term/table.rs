@@ -125,7 +125,7 @@ fn cut(text: &str, columns: usize) -> Cow<'_, str> {
 
 /// The longest prefix that fits into `columns`. Each prefix is measured as a whole, because characters can be wider
 /// together than the sum of their widths, as in ❤️.
-pub(super) fn start_within(text: &str, columns: usize) -> &str {
+fn start_within(text: &str, columns: usize) -> &str {
     if measure_text_width(text) <= columns {
         return text;
     }

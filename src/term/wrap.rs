@@ -1,10 +1,11 @@
 //! Breaks long texts into lines, so that a narrow terminal shows all of them.
 
-use console::measure_text_width;
+use textwrap::core::Word;
+use textwrap::{Options, WordSeparator, WordSplitter};
 use zhit_core::text::one_line;
 
 use super::style::Screen;
-use super::table::{Cell, Piece, start_within};
+use super::table::{Cell, Piece};
 
 /// The indentation of every line after the first.
 pub(super) const INDENT: &str = "  ";
@@ -25,18 +26,11 @@ const COMMANDS: [&str; 12] = [
     "mkdir",
 ];
 
-/// What to do with a word that is longer than a line.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum LongWord {
-    Split,
-    /// Leave it to the terminal, so that a path can still be copied.
-    Keep,
-}
-
 /// Wraps the text to `columns`. Lines break between words, unless a word is longer than the line.
 pub fn wrap(text: &Cell, columns: usize) -> Vec<Piece> {
-    let lines = fill(one_line(text.text()).split(' '), columns, LongWord::Split);
-    lines.into_iter().map(|line| (line, text.paint())).collect()
+    let line = one_line(text.text());
+    let lines = textwrap::wrap(&line, options(columns)).into_iter();
+    lines.map(|line| (line.into_owned(), text.paint())).collect()
 }
 
 /// The text as lines for this stream. In files and pipes, it is one line.
@@ -49,64 +43,42 @@ pub fn paragraph(text: &Cell, screen: Screen) -> String {
 pub(super) fn wrap_message(message: &str, columns: usize) -> String {
     let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
     let (margin, text) = first.split_at(first.len() - first.trim_start_matches(' ').len());
-    let room = columns.saturating_sub(margin.len());
-    let lines = fill(unbreakable_parts(text), room, LongWord::Keep);
+    // A long word is left to the terminal, so that a path can still be copied.
+    let options = options(columns.saturating_sub(margin.len()))
+        .break_words(false)
+        .word_separator(WordSeparator::Custom(unbreakable_parts));
+    let lines = textwrap::wrap(text, options);
     [margin, &lines.join(&format!("\n{margin}")), rest].concat()
 }
 
-/// Puts as many words on each line as fit into `columns`.
-fn fill<'a>(words: impl IntoIterator<Item = &'a str>, columns: usize, long_word: LongWord) -> Vec<String> {
-    let mut lines = Vec::new();
-    let (mut line, mut used) = (String::new(), 0);
-    for (index, mut word) in words.into_iter().enumerate() {
-        if index > 0 {
-            if used + 1 + measure_text_width(word) <= columns {
-                line.push(' ');
-                used += 1;
-            } else if word.is_empty() {
-                // Repeated spaces disappear at a line break.
-                continue;
-            } else {
-                lines.push(std::mem::replace(&mut line, INDENT.to_owned()));
-                used = INDENT.len();
-            }
-        }
-        if long_word == LongWord::Split {
-            while let start = start_within(word, columns.saturating_sub(used))
-                && (1..word.len()).contains(&start.len())
-            {
-                lines.push(std::mem::replace(&mut line, INDENT.to_owned()) + start);
-                used = INDENT.len();
-                word = &word[start.len()..];
-            }
-        }
-        line.push_str(word);
-        used += measure_text_width(word);
-    }
-    lines.push(line);
-    lines
+/// Breaks at spaces but not at hyphens, which would tear flags apart.
+fn options(columns: usize) -> Options<'static> {
+    Options::new(columns)
+        .subsequent_indent(INDENT)
+        .word_splitter(WordSplitter::NoHyphenation)
 }
 
 /// Splits a line into words, but keeps each command whole, because half of a pasted command would run on its own.
-fn unbreakable_parts(line: &str) -> Vec<&str> {
+fn unbreakable_parts(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
     let (mut parts, mut start, mut end) = (Vec::new(), 0, 0);
     let mut is_command = false;
-    for word in line.split(' ') {
+    for word in WordSeparator::AsciiSpace.find_words(line) {
         let name = word.trim_start_matches(['(', '`']);
         is_command |= COMMANDS.contains(&name) || (name.starts_with("ZHIT_") && name.contains('='));
         is_command &= !word.ends_with([',', ';', ')', '`']);
-        end += word.len();
+        end += word.len() + word.whitespace.len();
         if !is_command || end == line.len() {
-            parts.push(&line[start..end]);
-            start = end + 1;
+            parts.push(Word::from(&line[start..end]));
+            start = end;
         }
-        end += 1;
     }
-    parts
+    Box::new(parts.into_iter())
 }
 
 #[cfg(test)]
 mod tests {
+    use console::measure_text_width;
+
     use super::*;
 
     #[test]
