@@ -58,6 +58,7 @@ mod skipped_hosts;
 mod slots;
 mod sockets;
 mod stale_state;
+mod stored;
 mod systemd;
 mod top;
 mod tour;
