@@ -3,7 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-use support::host::{Host, NEVER, Process, eventually, signal};
+use support::host::{Host, Process, eventually, signal};
 use support::state_files;
 use zhit_core::protocol::{Attach, HitKey, Incarnation};
 use zhit_core::state::Step;

@@ -64,6 +64,7 @@ fn a_single_ping_shows_the_broker_the_workers_and_the_number_of_slots() {
 alpha  broker pid 812  term 1795843200  up 2m 3s  zhit 0.1.0  rtt 0.183 ms
 POOL     SLOTS  IDLE  BUSY  STATE  LAST CRASH
 default      4     3     1  ok     -
+
 WORKER  POOL     PID  SLOTS  IDLE  BUSY  HEARTBEAT
 w1      default  815      4     3     1   0.4s ago
 1 worker, 4 slots: 3 idle, 1 busy; 0 waiting
@@ -97,8 +98,9 @@ pool cad, alpha/w3: silent: no heartbeat for 4.0s, so it gets no new Hits
 POOL     SLOTS  IDLE  BUSY  STATE   LAST CRASH
 cad         17     0     3  silent  -
 default      4     3     1  ok      -
+
 WORKER  POOL       PID  SLOTS  IDLE  BUSY  HEARTBEAT  STATE
-w1      default    815      4     3     1   0.4s ago
+w1      default    815      4     3     1   0.4s ago  ok
 w2      cad      20815     16     0     3   0.4s ago  draining
 w3      cad          -      1     0     0   4.0s ago  silent
 and 2 more workers
@@ -323,7 +325,7 @@ fn control_characters_in_answers_do_not_reach_the_terminal() {
     pong.version = "\u{202e}1".into();
     let shown = answered(&mut text(), 1, &pong, RTT);
     assert!(!shown.contains(['\x1b', '\x07', '\u{202e}']), "{shown:?}");
-    assert_eq!(shown.lines().count(), 6);
+    assert_eq!(shown.lines().count(), 7);
 }
 
 /// Checks that `line` is a single line, and has the same JSON object as `wanted`.
