@@ -22,6 +22,8 @@ const NOTES: &str = "echo $ZHIT_HIT_ID $ZHIT_SEQ >> $ROOM/notes; exec cat";
 /// Like `NOTES`, but slow enough that the broker can be killed while requests are running.
 const NOTES_SLOWLY: &str = "echo $ZHIT_HIT_ID $ZHIT_SEQ >> $ROOM/notes; sleep 0.03; exec cat";
 
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
 const CLIENTS: usize = 4;
 
 /// How many slots each worker has.
@@ -38,6 +40,8 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
+        upgrade(an_old_operator_reloads_and_drains_a_new_host),
+        upgrade(either_release_cancels_a_broadcast_on_the_other),
         upgrade(hits_on_an_old_host_can_be_listed_and_closed_by_id),
         prepared(
             "upgrade::servers_of_the_previous_release_serve",
@@ -186,8 +190,16 @@ fn an_old_broker_replaces_a_new_one_that_is_killed(old: &str) {
 }
 
 fn an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host(old: &str) {
+    beta_reloads_and_drains([old, NEW]);
+}
+
+fn an_old_operator_reloads_and_drains_a_new_host(old: &str) {
+    beta_reloads_and_drains([NEW, old]);
+}
+
+fn beta_reloads_and_drains(programs: [&str; 2]) {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
-    for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
+    for (host, program) in cluster.hosts.iter_mut().zip(programs) {
         host.install(program);
         start_workers(host, 1, NOTES);
         host.wait_for_slots(SLOTS);
@@ -225,6 +237,26 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
         cluster.hosts[serves].take_worker().end_by(Signal::TERM).code(0);
     }
     cluster.hosts.into_iter().for_each(Host::stop);
+}
+
+fn either_release_cancels_a_broadcast_on_the_other(old: &str) {
+    let waits = "trap 'echo >$ROOM/stopped; exit 1' TERM; echo $ZHIT_BROADCAST >$ROOM/new; mv $ROOM/new $ROOM/id
+        while :; do sleep 0.01; done";
+    for (issuer, broker, worker) in [(old, NEW, NEW), (NEW, old, old), (NEW, old, NEW), (NEW, NEW, old)] {
+        let mut host = Host::new();
+        host.install(broker);
+        host.start_broker(&[]);
+        host.install(worker);
+        host.start_worker(&["--on-broadcast", waits, "--", "cat"]);
+        host.wait_for_slots(1);
+        host.install(issuer);
+        let running = host.zhit(&["broadcast", "x"]).start();
+        let id = host.wait_for_file("id");
+        host.zhit(&["broadcast", "--cancel", id.trim()]).run().code(0);
+        host.wait_for_file("stopped");
+        running.wait().code(1).says("1 cancelled");
+        host.stop();
+    }
 }
 
 fn a_stream_between_releases_has_no_limit(old: &str) {
@@ -324,18 +356,31 @@ fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
         let mut host = Host::new();
         host.install(worker);
         host.start_broker(&[]);
-        host.start_worker(&["--builtin", "whoami"]);
+        let log = host.room().join("access.log");
+        host.start_worker(&["--builtin", "whoami", "--access-log", &log.to_string_lossy()]);
         host.install(listener);
         let address = addresses(&["listener"]).remove(0);
         let mut listener = host.zhit(&["listen", &address]).start();
         listener.wait_for_stderr("is a Hit");
         for _ in 0..5 {
             let mut caller = Client::connect_to(&address);
-            caller.choose("label=/orders");
+            caller.choose(&format!("label=/orders\ntrace={TRACE}"));
             assert!(text(caller.ask(b"x")).ends_with("request 1"));
             assert!(text(caller.ask(b"x")).ends_with("request 2"));
         }
         listener.end_by(Signal::TERM).code(0);
+        let lines = eventually("a line for each request", || {
+            let text = fs::read_to_string(&log).ok()?;
+            (text.matches('\n').count() == 10).then_some(text)
+        });
+        for line in lines.lines() {
+            let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
+            let has_origin = line["user"].as_str().is_some_and(|origin| origin.contains("127."));
+            assert!(
+                has_origin && line["trace"] == TRACE && line["label"] == "/orders",
+                "{line}"
+            );
+        }
         host.stop();
     }
 }
