@@ -294,9 +294,6 @@ fn lost(why: &Lost, zhit: &str) -> String {
              close it again"
         ),
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
-        Lost::OldHost(host) => format!(
-            "the broker or worker on {host} runs an older release of zhit, without --server-speaks-first; restart them with this release"
-        ),
         Lost::NoDirect(None) => {
             "this client cannot connect to its slot, and --route direct allows no other route".to_owned()
         }

@@ -93,11 +93,6 @@ impl Session {
         if !is_mine || is_old || self.is_holder() || self.is_closing() {
             return;
         }
-        if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
-            // The slot would wait for the client's first byte.
-            self.give_up(out);
-            return self.end(Outcome::Lost(Lost::OldHost(opened.host)));
-        }
         if self.is_attaching() {
             if opened.first_seq == 0 {
                 return self.end_by_violation(&"its first request has number 0");

@@ -80,10 +80,6 @@ pub enum Lost {
     CloseUnconfirmed,
     /// The slot broke the protocol.
     Violation(String),
-    /// The broker or worker on this host runs an older release, which does not support servers that speak first.
-    /// Nothing ran.
-    /// Needed by: clients with `--server-speaks-first` on such a host.
-    OldHost(String),
     /// The client may only use the direct route, and the slot's socket did not answer for this long. `None` means that
     /// the slot has no socket that this client can reach.
     NoDirect(Option<Duration>),

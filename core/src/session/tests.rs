@@ -182,7 +182,6 @@ impl Bench {
             Some(Outcome::Lost(Lost::Closed(..))) => "Ended (closed)".to_owned(),
             Some(Outcome::Lost(Lost::Violation(_))) => "Ended (violation)".to_owned(),
             Some(Outcome::Lost(Lost::Silence(_))) => "Ended (silence)".to_owned(),
-            Some(Outcome::Lost(Lost::OldHost(_))) => "Ended (old host)".to_owned(),
             Some(Outcome::Lost(Lost::Unconfirmed)) => "Ended (unconfirmed)".to_owned(),
             Some(Outcome::NoSlot(_)) => "Ended (no slot)".to_owned(),
             Some(outcome) => format!("Ended ({})", format!("{outcome:?}").to_lowercase()),
@@ -910,27 +909,6 @@ fn a_client_leaves_a_broker_that_does_not_let_it_start_over() {
         }
         assert_eq!(bench.hit.ledger().maybe, 0);
     }
-}
-
-/// Such a slot would wait for the client's first byte.
-#[test]
-fn a_slot_of_an_older_release_is_refused_if_the_server_speaks_first() {
-    let server_speaks_first = true;
-    let config = Config {
-        server_speaks_first,
-        ..config()
-    };
-    let mut bench = Bench::new(|now| Session::open(now, key(), config));
-    bench.sent();
-    let server_speaks_first = false;
-    bench.receive(Message::Opened(Opened {
-        server_speaks_first,
-        ..bench.opened()
-    }));
-    assert_eq!(
-        (bench.phase().as_str(), bench.sent()),
-        ("Ended (old host)", vec!["CLOSE".to_owned()])
-    );
 }
 
 /// A client that has sent OPEN without a request.

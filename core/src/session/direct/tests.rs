@@ -18,7 +18,7 @@ fn opened(bench: &Bench) -> Message {
     resumed_with(true, bench)
 }
 
-/// The answer to the newest OPEN from a slot of version 0.1.0, which drops bytes that arrive late on the other route.
+/// The answer to the newest OPEN from a slot that drops bytes that arrive late on the other route.
 fn resumed(bench: &Bench) -> Message {
     resumed_with(false, bench)
 }
