@@ -11,7 +11,7 @@ use super::open_hit::OpenHit;
 use super::opens::{AfterRefusal, FirstRequest, Step};
 use super::phase::{Asking, Phase};
 use super::send_timer::SendEvent;
-use super::start_over::{self, Decision, Situation, Stage};
+use super::start_over::{self, Decision, Situation};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{
@@ -202,12 +202,11 @@ impl Session {
             ledger.exact = describe::has_read_requests(closed.reason) || ledger.maybe == ledger.answered;
         }
         let client = Situation {
-            stage: self.stage(),
+            has_slot: self.is_open(),
             has_sent_request,
             may_have_run: ledger.maybe,
             can_start_over: self.may_start_over(),
             slots_ended: self.numbers.slots_ended(),
-            has_other_hosts: self.selector.has_others(),
         };
         if start_over::decide(&closed, client) == Decision::StartOver && self.exchange.requests.restart() {
             return self.start_over(now);
@@ -224,16 +223,6 @@ impl Session {
         ));
         if let Phase::Ended { ledger: at_end, .. } = &mut self.phase {
             *at_end = ledger;
-        }
-    }
-
-    fn stage(&self) -> Stage {
-        if self.is_open() {
-            Stage::Open
-        } else if self.wait_reason().is_some() {
-            Stage::Waiting
-        } else {
-            Stage::Leaving
         }
     }
 

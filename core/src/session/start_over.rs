@@ -3,7 +3,8 @@
 use crate::protocol::message::{Closed, ClosedReason};
 
 /// How many times a client asks for another slot if each one is lost before the Hit begins. Without a limit, a client
-/// without `--wait` could retry forever.
+/// without `--wait` could retry forever. The limit also applies if a new broker knows that the Hit has ended, but not
+/// under which attach number, and so answers every OPEN with CLOSED.
 pub(super) const SLOTS_ENDED_MAX: u32 = 20;
 
 /// What a client does about CLOSED. Every decision but the first one loses the Hit.
@@ -19,25 +20,13 @@ pub(super) enum Decision {
     CannotStartOver,
     /// Too many slots were lost in a row.
     TooManySlots,
-    /// The only broker reports the end of the previous slot again, and would keep doing so.
-    EndRepeated,
-}
-
-/// How far a client has got with its Hit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
-    /// It is waiting for a slot.
-    Waiting,
-    /// It has a slot.
-    Open,
-    /// It is withdrawing its OPEN, or has finished.
-    Leaving,
 }
 
 /// What a client knows when CLOSED arrives.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Situation {
-    pub(super) stage: Stage,
+    /// Whether a slot has answered with OPENED.
+    pub(super) has_slot: bool,
     /// Whether the client has sent a request, or needs none because the server speaks first.
     pub(super) has_sent_request: bool,
     /// The last request that may have run, or 0.
@@ -45,7 +34,6 @@ pub(super) struct Situation {
     pub(super) can_start_over: bool,
     /// How many slots this Hit has already lost.
     pub(super) slots_ended: u32,
-    pub(super) has_other_hosts: bool,
 }
 
 pub(super) fn decide(closed: &Closed, client: Situation) -> Decision {
@@ -57,8 +45,6 @@ pub(super) fn decide(closed: &Closed, client: Situation) -> Decision {
         Decision::CannotStartOver
     } else if client.slots_ended >= SLOTS_ENDED_MAX {
         Decision::TooManySlots
-    } else if is_end_repeated(closed, client) && !client.has_other_hosts {
-        Decision::EndRepeated
     } else {
         Decision::StartOver
     }
@@ -76,19 +62,9 @@ fn is_slot_gone(closed: &Closed, client: Situation) -> bool {
         ClosedReason::HandlerEnded => closed.started == 0 && client.has_sent_request,
         // A client without a slot cannot have closed the Hit itself. Unless a note says who ended the Hit, the broker
         // either could not reach this client or no longer knows what happened.
-        ClosedReason::Done => client.stage != Stage::Open && closed.note.is_empty(),
+        ClosedReason::Done => !client.has_slot && closed.note.is_empty(),
         _ => false,
     }
-}
-
-/// Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
-// Needed by: clients of a broker that has not been upgraded to Hits that start over.
-fn is_end_repeated(closed: &Closed, client: Situation) -> bool {
-    let is_starting_over = client.slots_ended > 0 && client.stage == Stage::Waiting;
-    // The next slot can also end before its OPENED arrives, and a broker can end an unused Hit at each reconnection
-    // (rule N7). It then knows that nothing started. If an old broker claims the same, `SLOTS_ENDED_MAX` applies.
-    let may_be_news = closed.started == 0 || closed.reason == ClosedReason::Unknown;
-    is_starting_over && !may_be_news
 }
 
 #[cfg(test)]
@@ -96,22 +72,21 @@ mod tests {
     use super::ClosedReason::{
         ClientSilent, Done, HandlerEnded, HolderGone, Superseded, Unknown, Violation, WorkerDied, WorkerLeft,
     };
-    use super::Decision::{CannotStartOver, EndRepeated, HitEnded, MayHaveRun, StartOver, TooManySlots};
+    use super::Decision::{CannotStartOver, HitEnded, MayHaveRun, StartOver, TooManySlots};
     use super::*;
     use crate::protocol::limits::SEQ_UNKNOWN;
     use crate::protocol::{Attach, HitKey};
 
     /// A client whose first slot has not run its request.
     const OPEN: Situation = Situation {
-        stage: Stage::Open,
+        has_slot: true,
         has_sent_request: true,
         may_have_run: 0,
         can_start_over: true,
         slots_ended: 0,
-        has_other_hosts: false,
     };
     const WAITING: Situation = Situation {
-        stage: Stage::Waiting,
+        has_slot: false,
         ..OPEN
     };
     const WAITING_AGAIN: Situation = Situation {
@@ -121,7 +96,7 @@ mod tests {
 
     /// The reason in CLOSED, the last request that started, the note, the client, and the decision.
     #[rustfmt::skip]
-    const TABLE: [(ClosedReason, u64, &str, Situation, Decision); 26] = [
+    const TABLE: [(ClosedReason, u64, &str, Situation, Decision); 24] = [
         (WorkerDied,   0,           "",         OPEN,                                                   StartOver),
         (WorkerLeft,   0,           "",         OPEN,                                                   StartOver),
         (Unknown,      SEQ_UNKNOWN, "",         OPEN,                                                   StartOver),
@@ -134,7 +109,6 @@ mod tests {
         (HandlerEnded, 0,           "",         Situation { has_sent_request: false, ..OPEN },          HitEnded),
         (Done,         0,           "",         OPEN,                                                   HitEnded),
         (Done,         0,           "",         WAITING,                                                StartOver),
-        (Done,         0,           "",         Situation { stage: Stage::Leaving, ..OPEN },            StartOver),
         (Done,         0,           "by root",  WAITING,                                                HitEnded),
         (WorkerDied,   1,           "",         Situation { may_have_run: 1, ..OPEN },                  MayHaveRun),
         (WorkerDied,   0,           "",         Situation { can_start_over: false, ..OPEN },            CannotStartOver),
@@ -143,11 +117,10 @@ mod tests {
         (WorkerDied,   0,           "",         WAITING,                                                StartOver),
         (WorkerDied,   0,           "",         WAITING_AGAIN,                                          StartOver),
         (HandlerEnded, 0,           "",         WAITING_AGAIN,                                          StartOver),
-        (WorkerDied,   SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          EndRepeated),
-        (WorkerDied,   SEQ_UNKNOWN, "",         Situation { has_other_hosts: true, ..WAITING_AGAIN },   StartOver),
+        (WorkerDied,   SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          StartOver),
         (Unknown,      SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          StartOver),
         (Done,         0,           "",         WAITING_AGAIN,                                          StartOver),
-        (Done,         SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          EndRepeated),
+        (Done,         SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          StartOver),
     ];
 
     #[test]

@@ -883,7 +883,7 @@ fn a_repeated_closed_of_the_first_slot_does_not_matter() {
     );
 }
 
-/// Brokers of older releases lease no slot for a key that has ended, whatever the attach number.
+/// A new broker that does not know under which attach number a Hit has ended leases no slot for its key.
 #[test]
 fn a_client_leaves_a_broker_that_does_not_let_it_start_over() {
     for others in [vec![], vec!["beta".to_owned()]] {
@@ -897,13 +897,13 @@ fn a_client_leaves_a_broker_that_does_not_let_it_start_over() {
         bench.receive(Message::Opened(bench.opened()));
         bench.receive(died(1, 0));
         assert_eq!((bench.phase().as_str(), bench.hit.host()), ("Opening", None));
-        bench.receive(died(2, 0));
+        bench.receive(closed(2));
         if bench.hit.selector.has_others() {
             assert_eq!((bench.phase().as_str(), bench.hit.host()), ("Opening", Some("beta")));
         } else {
             for attach in 3..=start_over::SLOTS_ENDED_MAX + 1 {
                 assert_eq!(bench.phase(), "Opening");
-                bench.receive(died(attach, 0));
+                bench.receive(closed(attach));
             }
             assert_eq!(bench.phase(), "Ended (closed)");
         }
