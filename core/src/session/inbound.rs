@@ -299,9 +299,6 @@ impl Session {
             if is_waiting {
                 self.silence.on_broker_answered(now);
             }
-        } else if is_newest && opens.step() == Step::Opening && placement.silent_slot.is_none() {
-            // The Hit already has a slot, so wait for the slot to answer.
-            self.repeat_farewells(out);
         }
     }
 

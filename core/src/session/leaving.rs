@@ -3,15 +3,9 @@
 use super::host_selector::Next;
 use super::opens::{FirstRequest, Step};
 use super::phase::{Asking, Phase};
-use super::{Farewell, Outbox, Session};
-use crate::protocol::message::{AckPoint, Close, CloseReason, Message};
-use crate::protocol::mutation::{Bug, is_planted};
-use crate::protocol::route::Route;
-use crate::protocol::{Attach, Moment};
-
-/// The maximum number of earlier attach numbers for which a returning client repeats CLOSE. A client gives up about one
-/// number per interval, and a slot that still serves an older one will soon reach the ttl.
-const CLOSES_REPEATED_MAX: u32 = 8;
+use super::{Farewell, Session};
+use crate::protocol::Moment;
+use crate::protocol::message::CloseReason;
 
 impl Session {
     /// Takes the messages that withdraw the client's OPEN from a host it has left. If they do not arrive, a slot on
@@ -44,29 +38,6 @@ impl Session {
         self.start_again(now, next);
         if had_prospect && let Phase::Asking(asking) = &mut self.phase {
             asking.wait.on_host_lost();
-        }
-    }
-
-    /// Frees a slot that may still wait for this client under an earlier attach number, because the farewell was lost.
-    /// Needed by: brokers up to 0.8.0, which lack rule N2.
-    pub(super) fn repeat_farewells(&self, out: &mut Outbox) {
-        // Each slot that ended has used up one attach number. The client gave up any further numbers itself, by leaving
-        // a host (rule N1) or by asking anew (rule E1).
-        let earlier_numbers = self.numbers.attach().0.saturating_sub(Attach::FIRST.0);
-        let has_given_up_number = earlier_numbers > self.numbers.slots_ended();
-        if !has_given_up_number || is_planted(Bug::RevivesAbandonedLease) {
-            return;
-        }
-        let oldest = self.numbers.attach().0 - earlier_numbers.min(CLOSES_REPEATED_MAX);
-        for attach in oldest..self.numbers.attach().0 {
-            let close = Close {
-                hit: self.key,
-                attach: Attach(attach),
-                reason: CloseReason::Abandoned,
-                ack: AckPoint::default(),
-                note: String::new(),
-            };
-            out.push((Route::Broker, Message::Close(close)));
         }
     }
 

@@ -1,4 +1,4 @@
-//! The broker's half of rules N2 and N4. In the simulator, the client's half would hide a bug here.
+//! Rule N2, and the broker's half of rule N4. In the simulator, the client's half would hide a bug here.
 
 use super::*;
 
