@@ -109,9 +109,9 @@ pub enum Bug {
     BelievesLateRefusal,
     /// E2: a client believes a broker whose records begin after its first OPEN.
     LostRecordsCount,
-    /// E2: a host refuses an OPEN for the previous owner of its address as if it knew the Hit.
+    /// E2: a host refuses an OPEN for the previous owner of its address, without saying that it is another host.
     StrangerRefuses,
-    /// E2: such a host confirms WITHDRAW.
+    /// E2: such a host confirms WITHDRAW from its own records.
     StrangerConfirms,
     /// E2: a client with `--on` keeps waiting because such a host names others that serve the pool.
     StrangerGivesHope,
@@ -239,4 +239,17 @@ pub fn is_any_planted() -> bool {
 /// Plants one bug in this thread, in place of any earlier one. `None` removes it.
 pub fn plant(bug: Option<Bug>) {
     PLANTED.set(bug);
+}
+
+/// Asserts that `holds` returns true, but false while this bug is planted.
+#[cfg(test)]
+#[track_caller]
+pub(crate) fn assert_broken_by(bug: Bug, holds: impl Fn() -> bool) {
+    assert!(holds(), "the rule is broken although no bug is planted");
+    if cfg!(debug_assertions) {
+        plant(Some(bug));
+        let is_unnoticed = holds();
+        plant(None);
+        assert!(!is_unnoticed, "the test does not notice {bug:?}");
+    }
 }

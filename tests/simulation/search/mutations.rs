@@ -71,21 +71,10 @@ fn a_withdrawal_at_another_host_proves_nothing() {
 }
 
 #[test(wide("mutations"))]
-fn another_hosts_refusal_of_a_repeat_proves_nothing() {
-    needs(
-        Bug::StrangerRefuses,
-        ONCE,
-        &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
-    );
-}
-
-#[test(wide("mutations"))]
 fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
-    needs(
-        Bug::StrangerGivesHope,
-        ENDS,
-        &Search::of_sequence(PINNED, &[ReuseAddress]),
-    );
+    for bug in [Bug::StrangerRefuses, Bug::StrangerGivesHope] {
+        needs(bug, ENDS, &Search::of_sequence(PINNED, &[ReuseAddress]));
+    }
 }
 
 #[test(wide("mutations"))]

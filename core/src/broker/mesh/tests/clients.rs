@@ -4,7 +4,10 @@ use super::super::*;
 use super::tests::{Bench, add_worker};
 use crate::broker::Machine;
 use crate::broker::testing::{INTERVAL, config, peer, receive};
-use crate::protocol::message::{AckPoint, Data, Direction, KeepAlive, Open, Packet, ProcessIdentity, RefusalReason};
+use crate::protocol::message::{
+    AckPoint, Data, Direction, KeepAlive, Open, Packet, ProcessIdentity, Records, RefusalReason, Withdraw,
+};
+use crate::protocol::mutation::{Bug, assert_broken_by};
 use crate::protocol::{Attach, Attempt, HitKey};
 
 pub(super) fn open() -> Open {
@@ -152,4 +155,30 @@ fn a_client_that_wants_the_earlier_host_of_this_address_is_refused() {
     };
     assert_eq!(refusal("web-0"), Some(RefusalReason::Leaving));
     assert_eq!(refusal("web-1"), None);
+}
+
+/// Rule E2. This broker's records say nothing about what ran on the earlier host.
+#[test]
+fn a_withdrawal_for_the_earlier_host_of_this_address_gets_no_proof() {
+    assert_broken_by(Bug::StrangerConfirms, || {
+        let (client, mut now) = (peer("client").public(), Moment::from_micros(1_000_000));
+        let machine = &mut Machine::new(now, config("web-1", 10));
+        // A broker that has just started confirms no WITHDRAW.
+        for _ in 0..4 {
+            now += INTERVAL;
+            machine.on_tick(now, &mut Vec::new());
+        }
+        let withdraw = Withdraw {
+            hit: open().hit,
+            attempt: Attempt(1),
+            needs_proof: true,
+            wanted_host: "web-0".to_owned(),
+        };
+        let out = receive(machine, now, client, Message::Withdraw(withdraw));
+        let records = out.iter().find_map(|action| match action {
+            Action::Send(to, Message::Placement(placement)) if *to == client => placement.records,
+            _ => None,
+        });
+        records.expect("the broker answers") == Records::OfOtherHost
+    });
 }

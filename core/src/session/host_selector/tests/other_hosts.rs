@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::protocol::limits::records_kept_for;
 use crate::protocol::message::{
     AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, Records, RefusalReason,
 };
+use crate::protocol::mutation::{Bug, assert_broken_by};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Attempt, DirId, Moment, SlotId, WorkerId};
-use crate::session::tests::{Bench, INTERVAL, config, key};
+use crate::session::tests::{Bench, INTERVAL, TTL, config, key};
 use crate::session::{Config, Hosts, NoSlot, Outcome, Session};
 
 fn bench() -> Bench {
@@ -32,6 +34,17 @@ pub(super) fn refused(attempt: u32, reason: RefusalReason, hints: &[(&str, u32)]
         attempt: Attempt(attempt),
         refusal: Some(reason),
         hints: hints.iter().map(hint).collect(),
+        ..Placement::default()
+    })
+}
+
+/// A refusal from a broker that has looked up the Hit.
+fn withdrawn(attempt: u32, records: Records) -> Message {
+    Message::Placement(Placement {
+        hit: key(),
+        attempt: Attempt(attempt),
+        refusal: Some(RefusalReason::Withdrawn),
+        records: Some(records),
         ..Placement::default()
     })
 }
@@ -399,6 +412,18 @@ fn a_client_withdraws_its_request_before_it_follows_the_refusal_of_a_repetition(
     assert_eq!(bench.hit.host(), Some("beta"));
 }
 
+/// Rule N4.
+#[test]
+fn a_refused_repetition_leaves_the_request_in_doubt_until_it_is_withdrawn() {
+    assert_broken_by(Bug::MovesOnTooEarly, || {
+        let mut bench = bench();
+        bench.pass(INTERVAL);
+        bench.out.clear();
+        bench.receive(refused(2, RefusalReason::Limit, &[("beta", 1)]));
+        bench.sent() == ["WITHDRAW"] && bench.hit.ledger().maybe == 1
+    });
+}
+
 /// Rule N4. A broker that has just started confirms no WITHDRAW, so a needless one would hold the client up for
 /// seconds.
 #[test]
@@ -537,6 +562,64 @@ fn a_short_ttl_does_not_shorten_the_records_of_a_broker_that_describes_them() {
     }
 }
 
+/// Rule E2. The broker has lost the records of the time when the request may have run.
+#[test]
+fn a_client_does_not_ask_anew_if_the_records_begin_after_its_first_open() {
+    assert_broken_by(Bug::LostRecordsCount, || {
+        let mut bench = bench();
+        bench.pass(INTERVAL);
+        bench.receive(withdrawn(2, Records::ReachBack(500)));
+        bench.hit.ledger().maybe == 1 && open(&mut bench).is_repeat
+    });
+}
+
+/// Rule E2. No records reach back to the first OPEN, but the broker has held the Hit all along.
+#[test]
+fn a_client_moves_on_if_its_broker_gives_up_the_lease_of_a_worker_that_was_silent_for_long() {
+    assert_broken_by(Bug::HeldLeaseUnproven, || {
+        let config = Config {
+            wait: None,
+            timeout: None,
+            ..bench().hit.config
+        };
+        let mut bench = Bench::new(|now| Session::open(now, key(), config));
+        let placement = |bench: &Bench| Placement {
+            hit: key(),
+            attempt: bench.hit.numbers.attempt(),
+            ..Placement::default()
+        };
+        for _ in 0..records_kept_for(TTL).as_secs() {
+            bench.receive(Message::Placement(Placement {
+                silent_slot: Some(SlotId::new(WorkerId(3), 1)),
+                ..placement(&bench)
+            }));
+            bench.pass(INTERVAL);
+        }
+        bench.receive(Message::Placement(Placement {
+            refusal: Some(RefusalReason::Leaving),
+            records: Some(Records::Whole),
+            hints: vec![Hint {
+                host: "beta".to_owned(),
+                idle: 1,
+            }],
+            ..placement(&bench)
+        }));
+        bench.hit.host() == Some("beta")
+    });
+}
+
+/// Rule E2. The broker has dropped the request of that very OPEN, so it need not describe its records.
+#[test]
+fn a_client_follows_the_refusal_of_its_first_open_however_late_it_reads_it() {
+    assert_broken_by(Bug::FirstRefusalUnproven, || {
+        let mut bench = bench();
+        bench.hit.config.wait = None;
+        bench.now += records_kept_for(TTL) * 2;
+        bench.receive(refused(1, RefusalReason::Busy, &[("beta", 1)]));
+        bench.hit.host() == Some("beta")
+    });
+}
+
 /// Rule E1.
 #[test]
 fn a_client_on_a_slow_link_asks_anew_once_although_it_has_repeated_open_again() {
@@ -544,13 +627,7 @@ fn a_client_on_a_slow_link_asks_anew_once_although_it_has_repeated_open_again() 
     bench.pass(INTERVAL);
     bench.pass(INTERVAL);
     for attempt in [2, 3] {
-        bench.receive(Message::Placement(Placement {
-            hit: key(),
-            attempt: Attempt(attempt),
-            refusal: Some(RefusalReason::Withdrawn),
-            records: Some(Records::ReachBack(u32::MAX)),
-            ..Placement::default()
-        }));
+        bench.receive(withdrawn(attempt, Records::ReachBack(u32::MAX)));
         assert_eq!(
             (bench.hit.numbers.attach(), bench.hit.numbers.attempt()),
             (Attach(2), Attempt(4))
