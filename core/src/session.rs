@@ -125,9 +125,6 @@ pub struct Config {
     pub counts_from_one: bool,
     /// Whether the user sends just one request, so that messages need not mention later ones.
     pub has_one_request: bool,
-    /// Makes the client behave like one of release 0.13.0, which lacks rules E6 and E7. Only the simulators set this,
-    /// to test the rules that protect such clients.
-    pub imitates_0_13: bool,
 }
 
 impl Default for Config {
@@ -153,7 +150,6 @@ impl Default for Config {
             server_speaks_first: false,
             counts_from_one: false,
             has_one_request: false,
-            imitates_0_13: false,
         }
     }
 }

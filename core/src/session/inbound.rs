@@ -342,7 +342,7 @@ impl Session {
         let AfterRefusal::MoveOn { deferred } = opens.on_refusal_proven(reason) else {
             return self.end_without_slot();
         };
-        if !sent.is_first_answered && !self.config.imitates_0_13 {
+        if !sent.is_first_answered {
             self.numbers.on_repeat_refused();
         }
         let Placement { refusal, hints, .. } = deferred.as_deref().unwrap_or(placement);

@@ -55,10 +55,7 @@ impl Session {
         );
         if sent.may_have_run() {
             let host = self.host();
-            assert!(
-                host.is_none() || self.config.imitates_0_13,
-                "the request went to {host:?} with OPEN"
-            );
+            assert!(host.is_none(), "the request went to {host:?} with OPEN");
             assert_eq!(
                 self.numbers.attach(),
                 Attach::FIRST,

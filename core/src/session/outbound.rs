@@ -118,7 +118,7 @@ impl Session {
         let is_first = self.is_opener() && self.numbers.attach() == Attach::FIRST;
         let may_use_broker = !self.is_direct_only();
         // Rule E6: the proofs of rule E2 compare the client's clock with the broker's.
-        let shares_clock = self.host().is_none() || self.config.imitates_0_13 || is_planted(Bug::RequestInFirstOpen);
+        let shares_clock = self.host().is_none() || is_planted(Bug::RequestInFirstOpen);
         let Phase::Asking(asking) = &mut self.phase else {
             return None;
         };

@@ -60,11 +60,10 @@ fn each_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::Bug;
 
     UNPLUGGED.check_that_seeds_notice(Bug::LosesUnstartedHit);
+    EVERY_USAGE.check_that_seeds_notice(Bug::ForgetsStartedRequests);
     for bug in [
         Bug::KeepsAttachOnLeaving,
         Bug::RevivesAbandonedLease,
-        Bug::ForgetsStartedRequests,
-        Bug::MovesOnTooEarly,
         Bug::RepeatsEndHit,
         Bug::UntoldSilence,
         Bug::ForwardsStaleOpened,

@@ -11,7 +11,7 @@ use zhit_core::session::{Config, Hosts, Leave, Outbox, Session};
 use super::broker::HOST_NAMES;
 use super::judge;
 use super::network::{Event, Node};
-use super::scenario::{Cluster, Release, SLOW_UPLOAD, Scenario, Writes};
+use super::scenario::{Cluster, SLOW_UPLOAD, Scenario, Writes};
 use super::worker::{self, POOL};
 use super::world::{Transition, World, ms};
 
@@ -199,7 +199,6 @@ pub(super) fn config(scenario: &Scenario) -> Config {
         timeout: scenario.timeout,
         routing: scenario.routing,
         hosts,
-        imitates_0_13: scenario.release == Release::V0_13,
         ..Config::default()
     }
 }

@@ -8,13 +8,13 @@ use super::explore::Search;
 use super::judge::{ENDS, IN_TIME, KEY_HOLDS, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE, ONE_SLOT};
 use super::plan::Fault::{
     KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, Outage, PauseBroker, PauseClient,
-    PauseClientBeforeTick, PauseMachine, PauseWorker, Reboot, ReuseAddress, WrapLog,
+    PauseClientBeforeTick, PauseMachine, PauseWorker, ReuseAddress, WrapLog,
 };
 use super::plan::Plan;
 use super::plan::Span::{Long, Short};
 use super::scenario::{
-    DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, OLD_PINNED, OLD_REMOTE, OLD_REMOTE_WAIT, PINNED, PLAIN, QUEUED,
-    RELAYED, REMOTE, SESSION, SPEAKS_FIRST, WEB_STRANDED,
+    DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, RELAYED, REMOTE, SESSION, SPEAKS_FIRST,
+    WEB_STRANDED,
 };
 use super::world::{Detail, Transition, World};
 
@@ -37,15 +37,6 @@ fn a_client_that_sleeps_in_the_queue_does_not_confuse_two_leases() {
 }
 
 #[test(wide("mutations"))]
-fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
-    needs(
-        Bug::LeasesForRepeat,
-        ONCE,
-        &Search::of_sequence(OLD_PINNED, &[Reboot, PauseClient(Long)]),
-    );
-}
-
-#[test(wide("mutations"))]
 fn a_declined_hit_does_not_move_while_its_slot_may_accept_a_reminder() {
     let search = Search::of_sequence(WEB_STRANDED, &[KillBroker, PauseBroker(Short)]);
     needs(Bug::MovesBeforeReminder, ONE_SLOT, &search);
@@ -55,19 +46,6 @@ fn a_declined_hit_does_not_move_while_its_slot_may_accept_a_reminder() {
 fn the_withdrawal_of_a_forgotten_hit_proves_nothing() {
     let search = Search::of_sequence(DEADLINES, &[KillBroker, PauseClientBeforeTick(Long)]);
     needs(Bug::BelievesLateRefusal, NEVER_RAN, &search);
-}
-
-#[test(wide("mutations"))]
-fn a_withdrawal_after_a_reboot_proves_nothing() {
-    let search = Search::of_sequence(OLD_REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
-    needs(Bug::LostRecordsCount, NEVER_RAN, &search);
-}
-
-#[test(wide("mutations"))]
-fn a_withdrawal_at_another_host_proves_nothing() {
-    let search = Search::of_sequence(OLD_REMOTE_WAIT, &[ReuseAddress]);
-    let aims = [Transition::Reads("broker", Command::Opened)];
-    needs(Bug::StrangerConfirms, NEVER_RAN, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
@@ -101,12 +79,6 @@ fn recovery_does_not_revoke_a_hit_that_ran() {
         NOT_REVOKED,
         &Search::of_sequence(DEADLINES, &[KillServer, KillBroker]),
     );
-}
-
-#[test(wide("mutations"))]
-fn a_paused_broker_reads_a_late_open_before_it_forgets() {
-    let search = Search::of_sequence(OLD_PINNED, &[LateMessages(Short), PauseBroker(Long)]);
-    needs(Bug::ForgetsInPause, NEVER_RAN, &search);
 }
 
 #[test(wide("mutations"))]
@@ -201,12 +173,6 @@ fn a_hit_that_has_not_begun_survives_its_worker() {
 }
 
 #[test(wide("mutations"))]
-fn a_client_that_stayed_awake_at_a_stopped_worker_moves_on_when_it_dies() {
-    let search = Search::of_sequence(OLD_REMOTE, &[PauseWorker(Long), KillWorker]);
-    needs(Bug::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
-}
-
-#[test(wide("mutations"))]
 fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
     let search = Search::of_sequence(PLAIN, &[PauseWorker(Long), KillWorker, KillBroker]);
     let aims = [
@@ -215,15 +181,6 @@ fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
         Transition::PREVIOUS_FAULT,
     ];
     needs(Bug::OldLeaseIgnored, NO_NEEDLESS_LOSS, &search.aimed_at(&aims));
-}
-
-#[test(wide("mutations"))]
-fn a_client_whose_first_open_reached_another_host_moves_on() {
-    needs(
-        Bug::FirstRefusalUnproven,
-        NO_NEEDLESS_LOSS,
-        &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
-    );
 }
 
 #[test(wide("mutations"))]

@@ -155,9 +155,8 @@ impl FromStr for Plan {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let name = words.next().unwrap_or_default();
-        let known = || scenario::ALL.into_iter().chain(scenario::OF_0_13);
-        let Some(scenario) = known().find(|scenario| scenario.name == name) else {
-            let names: Vec<&str> = known().map(|scenario| scenario.name).collect();
+        let Some(scenario) = scenario::ALL.into_iter().find(|scenario| scenario.name == name) else {
+            let names = scenario::ALL.map(|scenario| scenario.name);
             return Err(format!("there is no scenario {name:?}; choose from {names:?}"));
         };
         let faults = Fault::all_for(&scenario);

@@ -32,13 +32,6 @@ pub(super) enum Writes {
     AfterReply,
 }
 
-/// Which release a client imitates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Release {
-    Current,
-    V0_13,
-}
-
 /// One Hit and its surroundings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scenario {
@@ -46,7 +39,6 @@ pub(super) struct Scenario {
     pub(super) cluster: Cluster,
     pub(super) routing: Routing,
     pub(super) writes: Writes,
-    pub(super) release: Release,
     /// Whether all clients share a guest's key, which may have one Hit on each host.
     pub(super) has_guest: bool,
     pub(super) requests: u8,
@@ -80,7 +72,6 @@ pub(super) const PLAIN: Scenario = Scenario {
     cluster: Cluster::Local,
     routing: Routing::Auto,
     writes: Writes::WithOpen,
-    release: Release::Current,
     has_guest: false,
     requests: 1,
     work: SHORT_WORK,
@@ -182,14 +173,6 @@ pub(super) const GUEST: Scenario = Scenario {
     busy_for: BRIEFLY,
     ..PINNED
 };
-
-pub(super) const OLD_REMOTE: Scenario = REMOTE.of_0_13("remote-0.13");
-pub(super) const OLD_REMOTE_WAIT: Scenario = REMOTE_WAIT.of_0_13("remote-wait-0.13");
-pub(super) const OLD_PINNED: Scenario = PINNED.of_0_13("pinned-0.13");
-
-/// These clients send their request to another host with OPEN, so some faults break their promises. They only test the
-/// rules that protect them from the other faults.
-pub(super) const OF_0_13: [Scenario; 3] = [OLD_REMOTE, OLD_REMOTE_WAIT, OLD_PINNED];
 
 const SERVED: Setup = Setup {
     lends: false,
@@ -294,14 +277,6 @@ pub(super) const ALL: [Scenario; 21] = [
 ];
 
 impl Scenario {
-    const fn of_0_13(self, name: &'static str) -> Self {
-        Self {
-            name,
-            release: Release::V0_13,
-            ..self
-        }
-    }
-
     pub(super) fn is_remote(&self) -> bool {
         self.cluster != Cluster::Local
     }

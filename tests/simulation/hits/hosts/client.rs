@@ -70,9 +70,6 @@ impl Client {
                 may_join: false,
                 only: plan.only.map(name),
             },
-            // Brokers must still serve these clients, which are the only ones to need some of their rules. The choice
-            // takes no random number, so that it shifts no seed.
-            imitates_0_13: plan.key.as_bytes()[0].is_multiple_of(2),
             ..Config::default()
         };
         let session = match plan.usage {

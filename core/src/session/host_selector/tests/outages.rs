@@ -87,7 +87,7 @@ fn a_client_waits_for_a_slow_host_before_it_sends_its_request() {
     }
 }
 
-/// Rule E6. With the request in its OPEN, a client of 0.13.0 was served in this case, too.
+/// Rule E6. Withholding the request must not cost the client its slot.
 #[test]
 fn a_short_wait_still_takes_the_slot_that_a_slow_host_has_leased() {
     let wait = Some(INTERVAL / 4);
