@@ -287,8 +287,8 @@ pub struct Placement {
     /// in response to ATTACH and to a holder's KEEPALIVE.
     #[n(8)]
     pub silent_slot: Option<SlotId>,
-    /// With a refusal: how far back the broker would know of a lease for this Hit (rule E2). `None` from brokers up to
-    /// 0.12.0, and if the client needs no proof or the broker has not looked up the Hit.
+    /// With a refusal: how far back the broker would know of a lease for this Hit (rule E2). `None` if the client
+    /// needs no proof, or the broker has not looked up the Hit.
     #[n(9)]
     pub records: Option<Records>,
     /// To a queued client: whether servers are waking on this host, or will if the queue needs them (rule Q7). Unlike

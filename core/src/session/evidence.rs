@@ -14,7 +14,8 @@ use crate::protocol::mutation::{Bug, is_planted};
 pub(super) enum Evidence {
     /// The records cover the whole time since the first OPEN.
     Proof,
-    /// They may not. A later answer may do better, because this one can be stale or come from the wrong host.
+    /// They may not. A later answer may do better, because this one can be stale, come from the wrong host, or
+    /// say nothing about the records.
     Inconclusive,
     /// The first OPEN is older than any broker's records.
     TooLate,
@@ -33,26 +34,18 @@ pub(super) fn is_first_hand(sent: &SentOpens, refusal: &Placement) -> bool {
 
 /// Judges any other refusal. `now` is when the client reads it, so every pause and delay on the way counts against it.
 pub(super) fn weigh(now: Moment, sent: &SentOpens, records: Option<Records>, config: &Config) -> Evidence {
-    let age = match records {
-        Some(_) => now.since(sent.since),
-        // Needed by: clients that wait for a silent worker under a broker up to 0.12.0, which never says `Whole`.
-        None => now.since(sent.confirmed_at),
-    };
-    let kept_for = match records {
-        Some(_) => records_kept_for(config.ttl),
-        // A broker up to 0.12.0 may forget a Hit with a short ttl sooner.
-        None => config.ttl * 2,
-    };
+    let age = now.since(sent.since);
+    let kept_for = records_kept_for(config.ttl);
     if age >= kept_for && !is_planted(Bug::BelievesLateRefusal) && !is_planted(Bug::RepeatsOpenForever) {
         return Evidence::TooLate;
     }
     match records {
-        Some(Records::OfOtherHost) => Evidence::Inconclusive,
+        Some(Records::OfOtherHost) | None => Evidence::Inconclusive,
         Some(Records::ReachBack(ms))
             if Duration::from_millis(ms.into()) < age && !is_planted(Bug::LostRecordsCount) =>
         {
             Evidence::Inconclusive
         }
-        Some(Records::ReachBack(_) | Records::Whole) | None => Evidence::Proof,
+        Some(Records::ReachBack(_) | Records::Whole) => Evidence::Proof,
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::*;
 use crate::protocol::message::{
     AckPoint, Channel, Closed, ClosedReason, Data, Direction, Disconnect, Left, Occupied, Opened, Packet, Ping,
-    Placement, RefusalReason, Released, Segment, Withdraw,
+    Placement, Records, RefusalReason, Released, Segment, Withdraw,
 };
 use crate::protocol::stream::Receiver;
 use crate::protocol::tables::{Table, cell};
@@ -262,11 +262,17 @@ fn leaving(attempt: u32) -> Message {
     refused(attempt, RefusalReason::Leaving)
 }
 
+/// The refusal of a broker that has lost no records. If it confirms WITHDRAW, it had the Hit in its queue.
 fn refused(attempt: u32, reason: RefusalReason) -> Message {
+    let records = match reason {
+        RefusalReason::Withdrawn => Records::Whole,
+        _ => Records::ReachBack(u32::MAX),
+    };
     Message::Placement(Placement {
         hit: key(),
         attempt: Attempt(attempt),
         refusal: Some(reason),
+        records: Some(records),
         ..Placement::default()
     })
 }

@@ -157,7 +157,7 @@ fn if_all_hosts_are_full_a_client_queues_at_its_own() {
         None,
         "a slot may be leased, so the client withdraws first"
     );
-    bench.receive(refused(bench.hit.numbers.attempt().0, RefusalReason::Withdrawn, &[]));
+    bench.receive(withdrawn(bench.hit.numbers.attempt().0, Records::Whole));
     assert_eq!(
         bench.hit.outcome(),
         Some(&Outcome::NoSlot(NoSlot::Refused(RefusalReason::Busy)))
@@ -408,7 +408,7 @@ fn a_client_withdraws_its_request_before_it_follows_the_refusal_of_a_repetition(
     assert_eq!(open(&mut bench).attempt, Attempt(2));
     bench.receive(refused(2, RefusalReason::Busy, &[("beta", 1)]));
     assert!(matches!(bench.out[..], [(_, Message::Withdraw(_))]) && bench.hit.host().is_none());
-    bench.receive(refused(2, RefusalReason::Withdrawn, &[]));
+    bench.receive(withdrawn(2, Records::ReachBack(u32::MAX)));
     assert_eq!(bench.hit.host(), Some("beta"));
 }
 
@@ -512,13 +512,13 @@ fn a_forbidden_repetition_does_not_prove_that_the_request_never_ran() {
     assert_eq!((bench.hit.host(), bench.hit.ledger().maybe), (None, 1));
 }
 
-/// Rule E2. Brokers up to 0.12.0 do not describe their records.
+/// Rule E2.
 #[test]
 fn a_confirmed_withdrawal_counts_only_as_far_as_the_records_reach() {
     let kept = config().ttl * 2;
     let shorter = kept.saturating_sub(INTERVAL);
     let cases = [
-        (shorter, None, 0),
+        (shorter, None, 1),
         (kept, None, 1),
         (shorter, Some(Records::ReachBack(u32::MAX)), 0),
         (kept, Some(Records::ReachBack(u32::MAX)), 1),
@@ -545,21 +545,13 @@ fn a_confirmed_withdrawal_counts_only_as_far_as_the_records_reach() {
 
 /// Rule E2. Replacing a broker can take longer than two short ttls.
 #[test]
-fn a_short_ttl_does_not_shorten_the_records_of_a_broker_that_describes_them() {
-    for (records, may_have_run) in [(Some(Records::ReachBack(u32::MAX)), 0), (None, 1)] {
-        let mut bench = bench();
-        bench.hit.config.ttl = INTERVAL;
-        bench.now += INTERVAL * 10;
-        bench.hit.on_tick(bench.now, &mut bench.out);
-        bench.receive(Message::Placement(Placement {
-            hit: key(),
-            attempt: Attempt(1),
-            refusal: Some(RefusalReason::Withdrawn),
-            records,
-            ..Placement::default()
-        }));
-        assert_eq!(bench.hit.ledger().maybe, may_have_run, "{records:?}");
-    }
+fn a_short_ttl_does_not_shorten_the_records_of_a_broker() {
+    let mut bench = bench();
+    bench.hit.config.ttl = INTERVAL;
+    bench.step(INTERVAL * 10);
+    assert_eq!(bench.hit.ledger().maybe, 1);
+    bench.receive(withdrawn(1, Records::ReachBack(u32::MAX)));
+    assert_eq!(bench.hit.ledger().maybe, 0);
 }
 
 /// Rule E2. The broker has lost the records of the time when the request may have run.
