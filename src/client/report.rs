@@ -27,10 +27,6 @@ const POOLS_NAMED_MAX: usize = 20;
 pub(super) fn explain_end(driver: &Driver, broker: &mut BrokerClient) -> Option<Exit> {
     let session = &driver.session;
     let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER, shell::zhit())?;
-    if exit == Exit::Success {
-        style::note(&format_args!("client: {text}"));
-        return Some(exit);
-    }
     let mut refusals: Vec<String> = broker.refusals().iter().cloned().collect();
     let mut causes = Vec::new();
     if exit == Exit::NoBroker && !refusals.is_empty() {

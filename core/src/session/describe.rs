@@ -15,8 +15,7 @@ use crate::text::one_line;
 const NONE_ANSWERED: &str = "no request was answered";
 
 /// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
-/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`. With
-/// [`Exit::Success`], the message is a warning.
+/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`.
 pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> Option<(Exit, String)> {
     if let Some(silence) = silent_worker(session) {
         let text = |what: &str| format!("{what}: {silence}; {}", ledger(session));
@@ -45,8 +44,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
             let text = "there is no such Hit here: it has ended, or never existed; open a new one";
             (Exit::Lost, text.to_owned())
         }
-        // Needed by: scripts for releases up to 0.9.0, in which `--close` succeeds as soon as it has sent CLOSE.
-        Outcome::Lost(why @ Lost::CloseUnconfirmed) => (Exit::Success, lost(why, zhit)),
+        Outcome::Lost(why @ Lost::CloseUnconfirmed) => (Exit::Lost, lost(why, zhit)),
         Outcome::Lost(Lost::TooSlow(stall)) => (Exit::Deadline, too_slow(*stall, session)),
         Outcome::Lost(why) => {
             let text = format!("the Hit was lost: {}; {}", lost(why, zhit), ledger(session));

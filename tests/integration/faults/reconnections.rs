@@ -14,6 +14,9 @@ use support::host::{Host, NEVER, eventually};
 
 use super::{SHORT_SILENCE, WAITS_FOR_GO};
 
+/// The first bytes of a CLOSE message: magic, version and command.
+const CLOSE: &str = "ZH\x02\x37";
+
 /// A connection that the proxy intercepted, with the bytes that it held back.
 struct Caught {
     client: TcpStream,
@@ -211,13 +214,26 @@ fn an_open_that_arrives_after_its_hit_has_no_request_to_run() {
 /// Rule H2: `--close` repeats CLOSE until the end of the Hit is confirmed.
 #[test]
 fn close_ends_the_hit_even_if_its_first_message_is_lost() {
-    // The marker is the first bytes of a CLOSE message: magic, version and command.
-    let site = ProxiedHost::new("cat", "ZH\x02\x37");
+    let site = ProxiedHost::new("cat", CLOSE);
     let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();
     let command = site.web.client(&["--close", name.trim_end(), "--wait", NEVER]).start();
     site.catch().close();
     site.reopen();
     command.wait().code(0);
+    site.wait_until_idle();
+    site.cluster.stop();
+}
+
+/// Rule H2: the Hit still has its slot, so a script must not take it for closed.
+#[test(wide("real time"))]
+fn close_fails_if_the_end_of_the_hit_is_not_confirmed() {
+    let site = ProxiedHost::new("cat", CLOSE);
+    let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();
+    let close = ["--close", name.trim_end(), "--wait", NEVER];
+    let command = site.web.client(&close).start();
+    site.catch().close();
+    command.wait().code(6).says("cannot confirm that the Hit has ended");
+    site.alpha().client(&close).run().code(0);
     site.wait_until_idle();
     site.cluster.stop();
 }

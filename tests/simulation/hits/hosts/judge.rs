@@ -252,9 +252,10 @@ impl<'a> Case<'a> {
                 let has_waited_enough = plan.wait.is_some_and(|wait| wait <= took.min(TTL));
                 let is_unanswered = matches!(self.outcome, Outcome::Lost(Lost::Unconfirmed | Lost::NoDirect(Some(_))));
                 let has_given_up = has_waited_enough && (self.has_no_slot() || is_unanswered);
-                let has_warned = *self.outcome == Outcome::Lost(Lost::CloseUnconfirmed) && took >= INTERVAL * LIVENESS;
+                let is_close_unconfirmed =
+                    *self.outcome == Outcome::Lost(Lost::CloseUnconfirmed) && took >= INTERVAL * LIVENESS;
                 self.check(
-                    is_done || has_given_up || has_warned || self.has_excuse(),
+                    is_done || has_given_up || is_close_unconfirmed || self.has_excuse(),
                     "if nothing dies and no limit is reached, no Hit is lost",
                 )
             }
