@@ -104,10 +104,6 @@ impl Judge {
         if answer.is_about_cancel || answer.is_from_command {
             return;
         }
-        // Needed by: workers up to 0.16.0, which answer ok if a server exits with 0 during the method.
-        if answer.failed_servers.as_ref().is_some_and(|failed| !failed.is_empty()) {
-            fail(answer, Status::Refused);
-        }
         if self.rule == Rule::Ignore {
             return;
         }
@@ -124,7 +120,7 @@ impl Judge {
             is_listing: self.is_listing,
         };
         let servers = read_answers(&[&streamed.bytes[..], &answer.body].concat(), style);
-        if self.is_listing && answer.body.is_empty() && answer.asleep > Some(0) && !answer.lacks_command() {
+        if self.is_listing && answer.body.is_empty() && answer.asleep > Some(0) && !answer.is_without_command {
             add_note(answer, ALL_ASLEEP.to_owned());
             fail(answer, Status::Refused);
         } else if self.rule == Rule::RequireValues {
@@ -142,7 +138,7 @@ impl Judge {
 fn judge_call(answer: &mut Answer, servers: Option<&[ServerAnswer]>) {
     let is_ok = answer.status == Some(Status::Ok);
     let has_nobody = servers.is_some_and(<[_]>::is_empty) && answer.asleep.unwrap_or(0) == 0;
-    if answer.lacks_command() {
+    if answer.is_without_command {
         *answer = Answer {
             id: answer.id,
             member: answer.member,
@@ -245,21 +241,6 @@ mod tests {
             let (status, note) = judged(&mut judge(&Question::Plain, request, pool, is_strict), ok(RAISED));
             assert_eq!((status, &*note), expected, "{request}");
         }
-    }
-
-    #[test]
-    fn an_old_worker_that_answers_ok_fails_if_it_lists_a_failed_server() {
-        let server = FailedServer {
-            pid: 7,
-            state: WorkState::Idle,
-            note: String::new(),
-        };
-        let answer = Answer {
-            failed_servers: Some(vec![server]),
-            ..ok("")
-        };
-        let mut judge = judge(&Question::Plain, "stats", Some("p"), false);
-        assert_eq!(judged(&mut judge, answer).0, Status::Refused);
     }
 
     #[test]

@@ -97,11 +97,12 @@ impl BroadcastRunner {
         let asleep = worker.servers.asleep();
         if worker.fixed.settings.on_broadcast() == OnBroadcast::Stats {
             let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
-            let warning = || format!("sent statistics instead of running the request: {}", Answer::NO_COMMAND);
+            let warning = "sent statistics instead of running the request: the worker has neither --on-broadcast nor \
+                           --broadcast-to-server";
             return Some(Answer {
                 id,
                 status: Some(Status::Ok),
-                note: if is_wanted { String::new() } else { warning() },
+                note: if is_wanted { String::new() } else { warning.to_owned() },
                 is_without_command: !is_wanted,
                 body: stats::stats(worker, now.since(self.started_at)).into(),
                 asleep,
@@ -409,9 +410,7 @@ fn explain_long_reply(status: Status, reply_max: usize, stderr: &str, replier: R
     let cause = format!("the reply is longer than {reply_max} bytes, the limit for broadcasts");
     let advice = match replier {
         Replier::Command => "use --stream, which has no limit, or a Hit (zhit client)",
-        Replier::StreamedCommand => {
-            "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
-        }
+        Replier::StreamedCommand => "for unlimited output, keep the pipe of --stream open",
         Replier::Servers => {
             let note =
                 format!("the method ran, but {cause}, so it was dropped; return less, or use a Hit (zhit client)");

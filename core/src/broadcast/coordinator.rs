@@ -30,9 +30,6 @@ use crate::text::human::span;
 /// How often to ask the brokers about workers that have not answered.
 pub const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-const TOO_OLD: &str =
-    "too old to cancel: the worker or its broker runs zhit 0.8.0 or older, so the command may still run";
-
 /// Settings of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -299,7 +296,7 @@ impl Coordinator {
             self.timed_out = true;
         }
         if status == Status::Cancelled && answer.failed_servers.as_ref().is_none_or(Vec::is_empty) {
-            // The cancellation may not have reached the next batch yet, and 0.8.0 workers never receive it.
+            // The cancellation may not have reached the next batch yet.
             self.skip_unasked(now, out);
         }
         let recipient = &mut self.recipients[index];
@@ -307,7 +304,7 @@ impl Coordinator {
             recipient.behind = None;
         }
         recipient.has_unread_output = false;
-        recipient.lacks_command = answer.lacks_command();
+        recipient.lacks_command = answer.is_without_command;
         recipient.reply = answer.body;
         recipient.failed_servers = answer.failed_servers;
         recipient.may_have_missed_request = answer.may_have_missed_request;
@@ -480,35 +477,20 @@ impl Coordinator {
         } else if self.phase == Phase::Asking && !std::mem::replace(&mut self.is_cancelling, true) {
             self.skip_unasked(now, out);
             let indices: Vec<usize> = (0..self.recipients.len()).collect();
-            self.cancel_on(now, &indices, out);
+            self.cancel_on(&indices, out);
         }
     }
 
     /// Tells these workers to cancel, unless their command is known to have ended. A worker that was reported as hung
     /// or unreachable may still start it (rule B7).
-    fn cancel_on(&mut self, now: Moment, indices: &[usize], out: &mut Vec<Action>) {
-        let mut able = Vec::new();
-        let mut old = Vec::new();
-        for &index in indices {
-            let recipient = &self.recipients[index];
-            let is_open = recipient.verdict.is_none();
-            let may_run = recipient.may_still_run() && !is_planted(Bug::UncancelledHung);
-            if recipient.can_cancel && (is_open || may_run) {
-                able.push(index);
-            } else if is_open {
-                old.push(index);
-            }
-        }
-        for (host, members) in self.by_host(&able) {
+    fn cancel_on(&self, indices: &[usize], out: &mut Vec<Action>) {
+        let may_run = |index: &usize| {
+            let recipient = &self.recipients[*index];
+            recipient.verdict.is_none() || (recipient.may_still_run() && !is_planted(Bug::UncancelledHung))
+        };
+        let indices: Vec<usize> = indices.iter().copied().filter(may_run).collect();
+        for (host, members) in self.by_host(&indices) {
             out.push(self.cancellation(host, members));
-        }
-        for index in old {
-            self.settle(
-                now,
-                index,
-                BroadcastVerdict::Failed(Status::Refused, TOO_OLD.to_owned()),
-                out,
-            );
         }
     }
 

@@ -70,8 +70,6 @@ pub struct Recipient {
     pub asleep: Option<u32>,
     /// The broadcast that this one was queued behind, according to the worker's last report.
     pub behind: Option<ids::BroadcastId>,
-    /// Whether both the worker and its broker are new enough to support cancellation.
-    pub(super) can_cancel: bool,
     /// Its output stream. Set once the worker has shown that it received the request and can stream.
     pub(super) stream: Option<Box<Receiver>>,
     /// Set if its command has finished, but the answer is queued behind streamed output.
@@ -96,7 +94,6 @@ impl Recipient {
             host_index,
             id: listed.member,
             pool: listed.pool,
-            can_cancel: listed.can_cancel,
             ..Self::default()
         }
     }

@@ -36,8 +36,6 @@ pub(super) struct Members {
     slots_max: usize,
     /// Slots that were refused because the limit was reached.
     refused: BTreeSet<SlotKey>,
-    /// Workers that are too old to cancel a broadcast.
-    cannot_cancel: BTreeSet<WorkerInstance>,
     /// Workers whose processes have registered anew.
     reentries: BTreeMap<WorkerInstance, Reentry>,
     pub(super) broadcasts: Broadcasts,
@@ -210,9 +208,6 @@ impl Members {
             answer.heard = Term(0);
         }
         shared.send(from, Message::Registered(answer));
-        if !register.can_cancel {
-            self.cannot_cancel.insert(id);
-        }
         let was_responsive = shared.is_responsive(id);
         self.add_to_registry(shared, from, register);
         if !was_responsive && shared.is_responsive(id) {
@@ -283,7 +278,6 @@ impl Members {
         state: Option<&WorkerState>,
     ) {
         self.expected.remove(&id);
-        self.cannot_cancel.remove(&id);
         self.reentries.remove(&id);
         self.broadcasts.forget(id);
         self.refused.retain(|(worker, _)| *worker != id);
@@ -358,7 +352,7 @@ impl Members {
             pool: pool.clone(),
             draining,
             is_private: shared.registry.is_private(pool),
-            can_cancel: !self.cannot_cancel.contains(&member),
+            can_cancel: true,
             reentry: self.reentries.get(&member).copied(),
         };
         let mut members: Vec<ListedWorker> = all.map(listed).collect();

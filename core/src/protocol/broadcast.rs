@@ -78,7 +78,7 @@ pub struct ListedWorker {
     /// Whether the worker's pool exists only on this host. Such workers are hidden from issuers on other hosts.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub is_private: bool,
-    /// False if the worker or its broker runs release 0.8.0 or older.
+    /// Always set. Needed by: 0.17.0, which otherwise refuses to cancel a broadcast on this worker.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub can_cancel: bool,
     /// Set if the process has registered anew. Always `None` if it or its broker runs release 0.12.0 or older.
@@ -233,7 +233,7 @@ pub struct Answer {
     /// Whether the command exited without any output, and the request lacked the final newline that `read` needs.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub may_have_missed_request: bool,
-    /// Whether the worker sent statistics instead of running the request. Read it with [`Answer::lacks_command`].
+    /// Whether the worker sent statistics instead of running the request.
     #[cbor(n(12), skip_if = "fields::is_default")]
     pub is_without_command: bool,
     /// Whether the reply is a command's output, which the issuer must not read as the answers of servers. Releases up
@@ -243,20 +243,6 @@ pub struct Answer {
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,
-}
-
-impl Answer {
-    /// How the note of a worker without a command ends. This sentence is part of the wire format, so never reword it.
-    /// Needed by: [`Self::lacks_command`], in this release and in 0.12.0.
-    pub const NO_COMMAND: &str = "the worker has neither --on-broadcast nor --broadcast-to-server";
-
-    /// Whether the worker did not run the request, because it has no command for broadcasts.
-    pub fn lacks_command(&self) -> bool {
-        // Needed by: workers of 0.11.0 or older, and their brokers, which drop the field. The answer of a command has a
-        // list of servers, so its stderr cannot be mistaken for this note.
-        let has_note = self.failed_servers.is_none() && self.note.ends_with(Self::NO_COMMAND);
-        self.is_without_command || has_note
-    }
 }
 
 /// A server process that has failed a broadcast, or has not answered in time.

@@ -73,7 +73,7 @@ pub struct Register {
     /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
     #[cbor(n(18), skip_if = "fields::is_default")]
     pub is_quiet: bool,
-    /// From a control thread: whether the worker can cancel broadcasts; false up to release 0.8.0.
+    /// Always set by a control thread. Needed by: 0.17.0, which otherwise refuses to cancel the worker's broadcasts.
     #[cbor(n(19), skip_if = "fields::is_default")]
     pub can_cancel: bool,
     /// From a slot: what its next Hit would find. Always the default up to release 0.10.0.

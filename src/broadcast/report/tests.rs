@@ -5,6 +5,7 @@ use std::time::Duration;
 use zhit_core::broadcast::Batch;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::testing::{answer, at, config, gone, roster};
+use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Fate, Ran};
 
 use super::*;
@@ -77,8 +78,11 @@ fn each_line_starts_with_the_name_of_its_worker() {
 }
 
 #[test]
-fn a_worker_of_an_older_release_without_a_command_is_recognised_by_its_note() {
-    let note = "sent statistics instead of running the request: the worker has neither --on-broadcast nor --broadcast-to-server";
+fn a_worker_without_a_command_is_counted_and_fails_a_strict_broadcast() {
+    let mut statistics = answer(1, Status::Ok, "sent statistics", "");
+    if let Message::Answer(answer) = &mut statistics {
+        answer.is_without_command = true;
+    }
     for (is_strict, verdict) in [(false, Exit::Success), (true, Exit::HandlerFailed)] {
         let mut coordinator = Coordinator::new(
             at(0),
@@ -87,11 +91,7 @@ fn a_worker_of_an_older_release_without_a_command_is_recognised_by_its_note() {
                 ..config(&["alpha"])
             },
         );
-        for message in [
-            roster(2),
-            answer(1, Status::Ok, note, ""),
-            answer(2, Status::Ok, "", ""),
-        ] {
+        for message in [roster(2), statistics.clone(), answer(2, Status::Ok, "", "")] {
             coordinator.on_message(at(0), 0, message, &mut Vec::new());
         }
         let (_, err) = closed(report(ReportFormat::Text, false, Screen::PLAIN), &coordinator);

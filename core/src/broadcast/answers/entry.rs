@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Action, Retention, refusal};
+use super::{Action, Retention};
 use crate::broadcast::stream::{Limits, OutgoingPart, Sender};
 use crate::protocol::ids::WorkerInstance;
 use crate::protocol::message::{Answer, Ask, Cancel, Standing};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Moment, Status};
-
-/// The answer if a command finished, but the rest of its long stream cannot be sent.
-const CANNOT_STREAM: &str = "it ran, but its remaining output was dropped, because the new broker is too old to stream";
 
 #[derive(Debug)]
 pub(super) enum State {
@@ -115,12 +112,6 @@ impl Entry {
             }
             let part = stream.on_pull(now, pull);
             self.send_part(part, out);
-        } else if let Some(stream) = self.stream.take() {
-            // Needed by: streams on a host where a broker of 0.8.0 takes over. The issuer gets the whole reply at the
-            // end.
-            if self.answer.status == Some(Status::Ok) && !stream.is_within(&self.answer.body) {
-                self.answer = self.address(refusal(CANNOT_STREAM));
-            }
         }
         match self.state {
             State::Waiting(_) | State::Running if self.stream.is_some() => {}

@@ -429,12 +429,8 @@ fn only_unconfirmed_broadcasts_displace_an_unconfirmed_one() {
     }
 }
 
-/// Other releases compare notes with these sentences.
+/// Other releases compare notes with this sentence.
 #[test]
-fn the_sentences_of_the_wire_format_never_change() {
+fn the_note_about_an_expired_broadcast_never_changes() {
     assert_eq!(EXPIRED, "the timeout passed before the command could start");
-    assert_eq!(
-        Answer::NO_COMMAND,
-        "the worker has neither --on-broadcast nor --broadcast-to-server"
-    );
 }

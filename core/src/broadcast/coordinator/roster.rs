@@ -107,8 +107,7 @@ impl Coordinator {
         }
         if self.is_cancelling {
             // When cancelling, an unresponsive host must not delay stopping the command on the other hosts.
-            let able = members.iter().filter(|listed| listed.can_cancel);
-            out.push(self.cancellation(host, able.map(|listed| listed.member).collect()));
+            out.push(self.cancellation(host, members.iter().map(|listed| listed.member).collect()));
         }
         self.hosts[host].is_empty = roster.total == 0;
         self.hosts[host].list = Some(Ok(members));
@@ -216,7 +215,7 @@ impl Coordinator {
     /// pull instead.
     pub(super) fn ask(&mut self, now: Moment, indices: &[usize], out: &mut Vec<Action>) {
         if self.is_cancelling {
-            self.cancel_on(now, indices, out);
+            self.cancel_on(indices, out);
         }
         let left = self.time_left(now);
         if indices.is_empty() || self.config.mode == Mode::Cancel || left == Some(Duration::ZERO) {
@@ -305,7 +304,7 @@ impl Coordinator {
             }
         }
         self.ask(now, &again, out);
-        self.cancel_on(now, &settled, out);
+        self.cancel_on(&settled, out);
         let id = self.config.id;
         let checks = self.by_host(&all).into_iter();
         out.extend(checks.map(|(host, members)| Action::Send(host, Message::Check(Check { id, members }))));

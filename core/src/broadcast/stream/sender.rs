@@ -48,8 +48,7 @@ pub(in crate::broadcast) struct Sender {
     pulled_at: Moment,
     is_served: bool,
     is_stopping: bool,
-    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because it runs 0.9.0 or its
-    /// pipe was closed.
+    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because its pipe was closed.
     limits: Option<Limits>,
 }
 
@@ -128,14 +127,9 @@ impl Sender {
     /// Stores the part of the final reply that was not streamed yet. Servers and the builtin statistics produce no
     /// earlier output.
     pub(in crate::broadcast) fn finish(&mut self, reply: &[u8]) {
-        if self.is_within(reply) {
-            self.write(Channel::Body, &reply[self.stdout.written as usize..]);
+        if let Some(rest) = reply.get(self.stdout.written as usize..) {
+            self.write(Channel::Body, rest);
         }
-    }
-
-    /// Whether `reply` is long enough to contain all of stdout.
-    pub(in crate::broadcast) const fn is_within(&self, reply: &[u8]) -> bool {
-        self.stdout.written <= reply.len() as u64
     }
 
     /// Describes any stdout that was dropped because the reader was gone.
