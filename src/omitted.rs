@@ -137,9 +137,7 @@ impl Omitted {
             Starter::Serve if is_here => format!("to reload it, run {} reload --pool {pool}", shell::zhit()),
             Starter::Serve => format!("to reload it, run zhit reload --pool {pool} on that host"),
             Starter::Python => "restart the Python application that owns it".to_owned(),
-            Starter::Unknown => {
-                "its zhit or broker is too old to reload it, so restart the program that owns it".to_owned()
-            }
+            Starter::Unknown => "restart the program that owns it".to_owned(),
         };
         self.add_private_pool(private, format!("skipped the private pool {pool} on {host}; {advice}"));
     }

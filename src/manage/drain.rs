@@ -91,7 +91,7 @@ fn require_complete(host: &str, last_report: &LastReport) -> Result<(), Failure>
 /// Lists the host's private pools, which a drain does not affect.
 fn undrained_pools(host: &mut HostConnection<'_, '_>, drain: &DrainOptions) -> Result<Omitted, Failure> {
     let pong = host.ping()?;
-    let mut pools = private_pools(&pong, host.inventory(&pong)?.as_ref());
+    let mut pools = private_pools(&pong, host.inventory()?.as_ref());
     // These pools have their own broker, so only a command on their host can notice them.
     if let Some(apart) = &drain.python_pools
         && host.is_here()

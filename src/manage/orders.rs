@@ -178,14 +178,10 @@ impl<'a, 'b> HostConnection<'a, 'b> {
         }
     }
 
-    /// The host's state. Fails if its broker is too old to support orders.
+    /// The host's drain, layout and listeners.
     pub(super) fn state(&mut self) -> Result<HostState, Failure> {
-        let pong = self.ping()?;
-        let why = format!(
-            "its broker has zhit {}, which is too old; upgrade it first",
-            pong.version
-        );
-        Ok(*pong.state.ok_or_else(|| self.error(Exit::Incomplete, &why))?)
+        let state = self.ping()?.state;
+        Ok(*state.ok_or_else(|| self.error(Exit::Incomplete, "its broker did not report its state"))?)
     }
 
     /// Like [`ping`](Self::ping), but also returns the other hosts that the broker's layout lists now.
@@ -207,11 +203,8 @@ impl<'a, 'b> HostConnection<'a, 'b> {
         }
     }
 
-    /// The inventory of the broker that sent `pong`, or `None` if that broker is too old to have one.
-    pub(super) fn inventory(&mut self, pong: &Pong) -> Result<Option<Inventory>, Failure> {
-        if !pong.state.as_ref().is_some_and(|state| state.knows_inventory) {
-            return Ok(None);
-        }
+    /// The broker's inventory, if its answer has one.
+    pub(super) fn inventory(&mut self) -> Result<Option<Inventory>, Failure> {
         let order = self.order(OperatorOrder::Describe)?;
         Ok(self.send(&order)?.inventory.map(|inventory| *inventory))
     }

@@ -23,8 +23,7 @@ struct Change {
 #[derive(Default)]
 pub(crate) struct Layouts {
     changes: Vec<Change>,
-    /// Brokers up to release 0.15.0 report only the hash, so their entries are known only if another broker has had the
-    /// same layout.
+    /// The entries of each layout that some broker has listed. Of any other layout, only the hash is known.
     admitted: BTreeMap<LayoutDigest, Vec<Admitted>>,
 }
 
@@ -40,7 +39,7 @@ enum Credential<'a> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct OldKeys {
     pub(crate) certain: Vec<String>,
-    /// Their brokers are too old to tell.
+    /// Their brokers did not list their keys.
     pub(crate) possible: Vec<String>,
 }
 
@@ -94,7 +93,7 @@ impl Layouts {
         rest.retain(|change| !certain.contains(&change.host));
         let mut possible = Vec::new();
         if has_keys {
-            possible = self.find_too_old(!removed.is_empty(), omitted);
+            possible = self.find_unknown(!removed.is_empty(), omitted);
         }
         let others = self.find_other_entries(&rest, omitted);
         rest.retain(|change| !others.contains(&change.host));
@@ -158,7 +157,7 @@ impl Layouts {
     }
 
     /// An unknown layout matters only if it differs from another host's, and the reload may have removed a key.
-    fn find_too_old(&self, has_removed: bool, omitted: &mut Omitted) -> Vec<String> {
+    fn find_unknown(&self, has_removed: bool, omitted: &mut Omitted) -> Vec<String> {
         let is_unknown = |layout: &LayoutDigest| !self.admitted.contains_key(layout);
         let may_remove = |change: &Change| {
             let is_known = self.admitted.contains_key(&change.before) && self.admitted.contains_key(&change.after);
@@ -171,8 +170,8 @@ impl Layouts {
         let is_doubtful = |change: &&Change| is_unknown(&change.after) || may_remove(change);
         let hosts = names(&self.changes.iter().filter(is_doubtful).collect::<Vec<_>>());
         let why = format!(
-            "cannot tell whether a removed key still works, because the hosts have different layouts and the zhit on {} is too \
-             old to list its keys; compare the files yourself",
+            "cannot tell whether a removed key still works, because the hosts have different layouts and the broker on {} \
+             did not list its keys; compare the files yourself",
             fold(&hosts)
         );
         omitted.add(What::Host, &hosts, why);
@@ -306,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_key_that_still_works_is_found_in_any_order_and_on_an_old_broker_with_a_known_layout() {
+    fn a_removed_key_that_still_works_is_found_in_any_order_and_on_a_broker_whose_layout_another_has_listed() {
         for (missed, before, after) in [
             ("two", "ab", "ab"),
             ("two", "ab2", "ab3"),
@@ -381,12 +380,12 @@ mod tests {
     }
 
     #[test]
-    fn an_old_broker_with_its_own_layout_may_have_kept_the_key() {
+    fn a_broker_with_an_unknown_layout_may_have_kept_the_key() {
         let (old_keys, notes) = compare(&[("one", "ab1", "a1"), ("old", "ab2", "ab2")]);
         assert!(old_keys.certain.is_empty());
         assert_eq!(old_keys.possible, ["old"]);
         assert!(
-            matches!(&notes[..], [note] if note.contains("on old is too old")),
+            matches!(&notes[..], [note] if note.contains("on old did not list its keys")),
             "{notes:?}"
         );
     }

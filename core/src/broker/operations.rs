@@ -33,26 +33,16 @@ struct LayoutReader<'a> {
     pool: &'a str,
     /// `None` for the broker, and for a worker whose control thread has not registered.
     peer: Option<Peer>,
-    /// `None` if unknown.
+    /// `None` for a worker whose control thread has not registered.
     layout: Option<&'a LayoutState>,
     /// Set for a listener that has stopped sending heartbeats and has probably exited.
     is_silent: bool,
 }
 
 impl LayoutReader<'_> {
-    const fn is_too_old(&self) -> bool {
-        self.layout.is_none() && self.peer.is_some()
-    }
-
-    /// Whether the process would mistake this order for a full reload. Needed by: workers and listeners of 0.8.0.
-    fn would_misread(&self, manage: &Manage) -> bool {
-        manage.is_layout_only && self.peer.is_some() && self.layout.is_some_and(|layout| !layout.knows_layout_only)
-    }
-
     /// This process's progress with the reload.
     fn progress(&self, manage: &Manage) -> Reloaded {
         let (outcome, detail) = match self.layout.filter(|layout| layout.has_accepted(manage.id)) {
-            None if self.is_too_old() || self.would_misread(manage) => (Outcome::TooOld, String::new()),
             None => (Outcome::Pending, "it has not answered".to_owned()),
             Some(layout) => {
                 let (outcome, detail) = outcome_of(layout, manage);
@@ -171,17 +161,7 @@ impl Operations {
                 };
                 shared.send(from, Message::Managed(managed));
             }
-            OperatorOrder::Drain => match self.too_old_worker(shared) {
-                // The old worker's slots would ignore the drain and keep offering themselves to listeners.
-                Some(worker) => {
-                    let refusal = format!(
-                        "its worker {worker} runs a zhit release that is too old; restart it with this release"
-                    );
-                    answer(shared, from, &manage, refusal);
-                }
-                None => shared.actions.push(Action::StoreDrain(from, manage)),
-            },
-            OperatorOrder::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
+            OperatorOrder::Drain | OperatorOrder::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
         }
     }
 
@@ -207,11 +187,6 @@ impl Operations {
         }
     }
 
-    /// The name of a worker that is too old to understand orders.
-    fn too_old_worker(&self, shared: &Shared) -> Option<String> {
-        Some(self.readers(shared, None).find(LayoutReader::is_too_old)?.name)
-    }
-
     /// Forwards the order to the processes that have not received it, and replies with every process's progress.
     fn reload(&self, shared: &mut Shared, members: &Members, from: Peer, manage: &Manage) {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
@@ -219,13 +194,8 @@ impl Operations {
         let mut actions = Vec::new();
         let named = manage.pool.as_deref().filter(|pool| !shared.registry.hides(pool, from));
         for reader in self.readers(shared, named).filter(|reader| is_wanted(reader.pool)) {
-            let would_misread = reader.would_misread(manage);
-            // An old listener is not sent this order, so its silence is the only sign that it has exited.
-            if would_misread && reader.is_silent {
-                continue;
-            }
             processes.push(reader.progress(manage));
-            if !would_misread && reader.layout.is_some_and(|layout| !layout.has_accepted(manage.id)) {
+            if reader.layout.is_some_and(|layout| !layout.has_accepted(manage.id)) {
                 actions.push(match reader.peer {
                     Some(peer) => Action::Send(peer, Message::Manage(manage.clone())),
                     None => Action::Reload(manage.clone()),
@@ -272,9 +242,7 @@ pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: St
 /// Makes the workers send a heartbeat now, because the reply to a heartbeat tells them whether the host is drained.
 pub(super) fn tell_workers(shared: &mut Shared, manage: &Manage) {
     let workers = shared.registry.public_workers().map(|(_, worker)| worker);
-    let peers = workers
-        .filter(|worker| worker.layout.is_some())
-        .filter_map(RegisteredWorker::control);
+    let peers = workers.filter_map(RegisteredWorker::control);
     let actions = peers.map(|peer| Action::Send(peer, Message::Manage(manage.clone())));
     shared.actions.extend(actions);
 }

@@ -121,7 +121,7 @@ pub(super) struct RegisteredWorker {
     /// What its slots have done, according to its last heartbeat.
     work: Option<Work>,
     processes: Processes,
-    /// `None` if the worker runs an older release or its control thread has not registered yet.
+    /// `None` until its control thread has registered.
     pub(super) layout: Option<Box<LayoutState>>,
     /// Whether all of the worker's slots are idle and know that the host is drained.
     is_quiet: bool,
@@ -246,11 +246,9 @@ impl RegisteredWorker {
         (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
     }
 
-    /// Whether the worker's last Hit on a drained host has ended. A worker from an older release does not report this.
-    /// However, such a worker started after the drain, so it has served no caller and makes no offers. Needed by: a
-    /// drained host on which an older release is installed again.
+    /// Whether the worker's last Hit on a drained host has ended.
     pub(super) fn is_quiet(&self) -> bool {
-        self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
+        self.busy == 0 && self.control().is_some() && self.is_quiet
     }
 
     /// Whether a slot is eligible for a Hit. The caller must also check [`is_responsive`](Self::is_responsive).

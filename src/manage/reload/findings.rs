@@ -74,7 +74,7 @@ impl<'a> Findings<'a> {
         if is_alone || self.options.pool.is_some() {
             return Ok(None);
         }
-        let inventory = host.inventory(pong)?;
+        let inventory = host.inventory()?;
         Ok(self.record_layout(pong, inventory))
     }
 
@@ -96,7 +96,7 @@ impl<'a> Findings<'a> {
     ) -> Result<(), Failure> {
         let pool = self.options.pool.as_deref();
         let (pong, mut unknown) = host.ping_with_hosts()?;
-        let inventory = host.inventory(&pong)?;
+        let inventory = host.inventory()?;
         // The reload has made the listeners check whether their sockets stayed in an earlier release.
         for text in listener_notes(&pong, pool) {
             note(&format_args!("reload: {text}"));
@@ -116,8 +116,7 @@ impl<'a> Findings<'a> {
         self.not_done
             .extend(not_done.map(|process| format!("{}/{}", host.name, process.process)));
         // A process that has refused its file already fails the reload, with a better explanation.
-        let has_read =
-            |process: &Reloaded| !matches!(process.outcome, Outcome::Refused | Outcome::Pending | Outcome::TooOld);
+        let has_read = |process: &Reloaded| !matches!(process.outcome, Outcome::Refused | Outcome::Pending);
         if host.is_here() && processes.iter().all(has_read) {
             self.check_own_file(&pong, processes);
         }

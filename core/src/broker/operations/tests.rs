@@ -118,17 +118,6 @@ fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
 }
 
 #[test]
-fn a_host_with_a_worker_of_an_older_release_cannot_be_drained() {
-    let mut broker = Broker::new();
-    broker.add_worker(1, |old| old.layout = None);
-    let refusal = broker.order(OperatorOrder::Drain).0.refusal;
-    assert!(
-        refusal.starts_with("its worker w1 runs a zhit release that is too old"),
-        "{refusal}"
-    );
-}
-
-#[test]
 fn a_reload_waits_for_a_silent_listener_until_it_disconnects() {
     let mut broker = Broker::new();
     broker.receive("listener", Message::Listens(Listens::default()));
@@ -179,14 +168,13 @@ fn a_worker_without_its_program_gets_hits_only_if_no_other_can_serve() {
 }
 
 #[test]
-fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() {
+fn a_reload_is_forwarded_until_a_process_reports_it() {
     let mut broker = Broker::new();
     broker.add_worker(1, |_| {});
-    broker.add_worker(2, |old| old.layout = None);
     broker.add_worker(3, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
     let outcomes = |managed: Managed| -> Vec<Outcome> { managed.processes.iter().map(|one| one.outcome).collect() };
     let (managed, actions) = broker.order(OperatorOrder::Reload);
-    assert_eq!(outcomes(managed), [Outcome::Pending, Outcome::Pending, Outcome::TooOld]);
+    assert_eq!(outcomes(managed), [Outcome::Pending, Outcome::Pending]);
     let order = manage(OperatorOrder::Reload);
     assert_eq!(
         actions,
@@ -203,17 +191,16 @@ fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() 
     let (managed, actions) = broker.order(OperatorOrder::Reload);
     assert_eq!(
         (outcomes(managed), actions),
-        (vec![Outcome::Done, Outcome::OnTrial, Outcome::TooOld], Vec::new())
+        (vec![Outcome::Done, Outcome::OnTrial], Vec::new())
     );
 }
 
 #[test]
-fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_servers() {
+fn a_reload_of_the_layout_skips_the_trials_of_unchanged_servers() {
     let mut broker = Broker::new();
     let on_trial = |is_applied| LayoutState {
         reloads: vec![7],
         outcome: Outcome::OnTrial,
-        knows_layout_only: true,
         is_applied,
         ..LayoutState::default()
     };
@@ -229,15 +216,17 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
     let outcomes: Vec<Outcome> = managed.processes[1..].iter().map(|one| one.outcome).collect();
     assert_eq!(
         outcomes,
-        [Outcome::Done, Outcome::OnTrial, Outcome::TooOld, Outcome::TooOld]
+        [Outcome::Done, Outcome::OnTrial, Outcome::Pending, Outcome::Pending]
     );
-    assert_eq!(actions, [Action::Reload(order.clone())]);
+    let forwarded = |to| Action::Send(peer(to), Message::Manage(order.clone()));
+    assert_eq!(
+        actions,
+        [Action::Reload(order.clone()), forwarded("w3.0"), forwarded("listener")]
+    );
     assert_eq!(
         broker.order(OperatorOrder::Reload).0.processes[1].outcome,
         Outcome::OnTrial
     );
-    broker.now += INTERVAL * 10;
-    assert_eq!(broker.manage(order).0.processes.len(), 4, "the listener has exited");
 }
 
 /// Worker 1 is failing, and has just had the Hit of this grace period. Three of its slots are idle.
