@@ -114,9 +114,7 @@ impl OtherHosts {
         if places == 0 {
             return;
         }
-        let new = self
-            .serving(pool)
-            .filter(|(host, news, _)| news.knows_want && !self.is_wanted(host, pool));
+        let new = self.serving(pool).filter(|(host, ..)| !self.is_wanted(host, pool));
         let new: Vec<&String> = new.map(|(host, ..)| host).collect();
         // The time serves as a random number, so that the choice of hosts differs between brokers and between
         // intervals.
@@ -142,7 +140,7 @@ impl OtherHosts {
     /// Tells all hosts that no client is waiting here. Otherwise they would promise slots to a broker that may be gone.
     pub(super) fn cancel_wants(&mut self, pool: &str, out: &mut Vec<Action>) {
         self.wanted.remove(pool);
-        let hosts = self.serving(pool).filter(|(_, news, _)| news.knows_want);
+        let hosts = self.serving(pool);
         out.extend(hosts.map(|(host, ..)| want_message(host, pool, None)));
     }
 

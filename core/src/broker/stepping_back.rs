@@ -50,22 +50,20 @@ pub(super) struct Hold {
 impl Hold {
     /// Whether a client on another host is still held after waiting this long.
     pub(super) fn outlasts(self, waited: Duration) -> bool {
-        self.lasts(true, self.heeds_waits, waited)
+        self.lasts(true, waited)
     }
 
     /// `is_urgent` is set if the client's wait is about to end.
     pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
-        // Needed by: clients up to 0.11.0, which do not tell their wait. A new hold could outlast it.
-        let is_heeded = self.heeds_waits && open.spare_ms.is_some();
         let may_end_early = self.here != HealthyCapacity::Asleep && !self.is_beside_broken;
-        let settles = is_heeded && is_urgent && may_end_early && !is_planted(Bug::HoldOutlastsWait);
-        !open.is_pinned && !settles && self.lasts(open.moves, is_heeded, waited)
+        let settles = self.heeds_waits && is_urgent && may_end_early && !is_planted(Bug::HoldOutlastsWait);
+        !open.is_pinned && !settles && self.lasts(open.moves, waited)
     }
 
-    fn lasts(self, moves: bool, is_heeded: bool, waited: Duration) -> bool {
+    fn lasts(self, moves: bool, waited: Duration) -> bool {
         let has_hope_here = match self.here {
             HealthyCapacity::Absent => false,
-            HealthyCapacity::Busy => is_heeded && !is_planted(Bug::FeedsFailing),
+            HealthyCapacity::Busy => self.heeds_waits && !is_planted(Bug::FeedsFailing),
             HealthyCapacity::Starting => true,
             HealthyCapacity::Asleep => return true,
         };

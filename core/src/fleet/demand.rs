@@ -46,18 +46,14 @@ pub struct Shrinking {
 pub(super) struct DemandState {
     /// Number of wakes that brokers have ordered.
     wakes: u32,
-    /// Set if the broker runs an older release that never asks workers to wake servers.
-    is_broker_old: bool,
 }
 
 impl Fleet {
     /// How many positions stay awake.
     pub(super) fn minimum(&self) -> usize {
         let all = self.positions.len();
-        match self.policy().shrinking {
-            Some(shrinking) if !self.demand_state.is_broker_old => all.min(shrinking.minimum as usize),
-            _ => all,
-        }
+        let shrinking = self.policy().shrinking;
+        shrinking.map_or(all, |shrinking| all.min(shrinking.minimum as usize))
     }
 
     fn count(&self, fits: impl Fn(&Position) -> bool) -> usize {
@@ -124,12 +120,10 @@ impl Fleet {
         true
     }
 
-    /// Handles the total number of wakes that the broker has ordered since the worker started. `None` means that the
-    /// broker never orders any, so all positions must stay awake. A repeated order changes nothing. If an order cannot
-    /// be followed, the broker finds out from the next [`demand`](Self::demand).
-    pub fn on_wakes(&mut self, now: Moment, wakes: Option<u32>, out: &mut Vec<Action>) {
-        self.demand_state.is_broker_old = wakes.is_none();
-        let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.demand_state.wakes));
+    /// Handles the total number of wakes that the broker has ordered since the worker started. A repeated order changes
+    /// nothing. If an order cannot be followed, the broker finds out from the next [`demand`](Self::demand).
+    pub fn on_wakes(&mut self, now: Moment, wakes: u32, out: &mut Vec<Action>) {
+        let new = wakes.saturating_sub(self.demand_state.wakes);
         self.demand_state.wakes += new;
         for _ in 0..new {
             if !self.wake(now, out) {

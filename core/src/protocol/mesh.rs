@@ -59,8 +59,7 @@ pub struct News {
     /// The pools of these workers.
     #[cbor(n(2), decode_with = "fields::list::<POOLS_LISTED_MAX, _, _>")]
     pub pools: Vec<PoolNews>,
-    /// Whether the broker knows WANT. Brokers of release 0.4.0 do not.
-    /// Needed by: clusters with a broker of 0.4.0 or older, and all later brokers, which send no WANT without it.
+    /// Always set. Needed by: 0.17.0, which otherwise sends no WANT to this host.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub knows_want: bool,
     /// Whether the host is drained. It then lists no pools.

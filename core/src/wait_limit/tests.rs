@@ -32,8 +32,8 @@ fn on(host: &'static str, slots: u32, busy: u32) -> Queue {
 }
 
 impl Queue {
-    fn waking(mut self, wakes_servers: Option<bool>) -> Self {
-        self.placement.wakes_servers = wakes_servers;
+    fn waking(mut self, wakes_servers: bool) -> Self {
+        self.placement.wakes_servers = Some(wakes_servers);
         self
     }
 }
@@ -142,20 +142,11 @@ fn a_limit_that_a_reload_sets_knows_that_the_pool_has_started() {
 #[test]
 fn nobody_is_refused_while_any_host_with_a_caller_wakes_servers() {
     let mut limit = limit_of(1);
-    assert_eq!(join(&mut limit, 1..=4, &on("beta", 2, 1).waking(Some(true))), []);
+    assert_eq!(join(&mut limit, 1..=4, &on("beta", 2, 1).waking(true)), []);
     join(&mut limit, [5], &on("alpha", 1, 1));
     assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), []);
     join(&mut limit, 1..=6, &on("beta", 2, 2));
     assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [6]);
-}
-
-#[test]
-fn an_older_broker_may_be_waking_servers_until_its_queue_is_full() {
-    let mut limit = limit_of(1);
-    assert_eq!(join(&mut limit, 1..=2, &here(0, 0).waking(None)), [2]);
-    assert_eq!(join(&mut limit, 3..=6, &here(2, 1).waking(None)), []);
-    assert_eq!(join(&mut limit, [7], &here(2, 2).waking(None)), [7]);
-    assert_eq!(join(&mut limit, [8], &here(2, 1).waking(None)), [8]);
 }
 
 #[test]
@@ -238,7 +229,7 @@ fn postponed_callers_count_but_wait_for_the_answer_to_an_earlier_one() {
         let mut limit = limit_of(2);
         assert_eq!(arrive(&mut limit, [1], &ASKING), []);
         assert_eq!(arrive(&mut limit, 2..=5, &Standing::Postponed), []);
-        assert_eq!(join(&mut limit, [1], &here(1, 0).waking(Some(wakes))), expected);
+        assert_eq!(join(&mut limit, [1], &here(1, 0).waking(wakes)), expected);
     }
 }
 

@@ -38,8 +38,6 @@ pub(super) struct Answer {
     /// How many slots of its host have no Hit, for example because their servers are restarting or frozen.
     pub(super) unleased: usize,
     pub(super) wakes_servers: bool,
-    /// Whether all slots were leased at some point since this listener's share of the queue was empty.
-    pub(super) was_full: bool,
 }
 
 /// The callers of one pool that have no slot.
@@ -125,12 +123,6 @@ impl<K: Copy + Ord> Waiting<K> {
     /// Whether one of these hosts is waking servers.
     pub(super) fn wakes_servers(&self) -> bool {
         self.current_answers().any(|answer| answer.wakes_servers)
-    }
-
-    /// Whether callers have been queued on this host ever since all its slots were leased.
-    pub(super) fn was_full(&self, host: Option<&str>) -> bool {
-        let id = QueueId::Broker(host.map(str::to_owned));
-        self.queues.contains_key(&id) && self.answers.get(&id).is_some_and(|answer| answer.was_full)
     }
 
     fn current_answers(&self) -> impl Iterator<Item = &Answer> {
@@ -264,7 +256,6 @@ mod tests {
                     slots: Some(1),
                     unleased: 2,
                     wakes_servers: false,
-                    was_full: false,
                 };
                 waiting.on_answer(None, answer);
             }),

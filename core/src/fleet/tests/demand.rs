@@ -28,7 +28,7 @@ impl Bench {
 
     /// Orders one wake. Returns the server that starts.
     fn wakes(&mut self, now: u64) -> Option<ServerId> {
-        let wakes = self.fleet.demand().map(|demand| demand.wakes + 1);
+        let wakes = self.fleet.demand().unwrap().wakes + 1;
         for _repeated in 0..2 {
             self.fleet.on_wakes(at(now), wakes, &mut self.out);
         }
@@ -126,10 +126,7 @@ fn an_old_server_stays_awake_beside_a_version_that_has_lost_a_hit() {
 }
 
 #[test]
-fn all_servers_wake_below_an_old_broker_or_without_the_minimum() {
-    let mut bench = Bench::one_of_three(shrinking(0));
-    bench.fleet.on_wakes(at(1), None, &mut bench.out);
-    assert_eq!(bench.tick(99_999).len(), 2);
+fn all_servers_wake_without_the_minimum() {
     let mut bench = Bench::one_of_three(shrinking(0));
     bench.renews(1, OWN);
     assert_eq!((bench.tick(1).len(), bench.fleet.demand()), (3, None));

@@ -134,7 +134,7 @@ impl Jumble {
             2..=4 => self.now += [10, 100, 1000, 1000, 10_000, 70_000][self.random.below(6) as usize],
             5 => {
                 self.wakes += 1;
-                let wakes = (self.random.below(10) > 0).then_some(self.wakes);
+                let wakes = self.wakes;
                 self.change(|fleet, now, out| fleet.on_wakes(now, wakes, out));
             }
             6 => {

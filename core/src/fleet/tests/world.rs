@@ -209,7 +209,7 @@ impl World {
             match self.due.remove(index).1 {
                 Happening::Server(id, stage) => self.reach(id, stage),
                 Happening::TemplateExits(id) => self.exit_template(id),
-                Happening::Order(wakes) => self.change(|fleet, now, out| fleet.on_wakes(now, Some(wakes), out)),
+                Happening::Order(wakes) => self.change(|fleet, now, out| fleet.on_wakes(now, wakes, out)),
             }
         }
         self.serve_queue();

@@ -323,7 +323,7 @@ impl World {
             75..87 => self.observe(true),
             87..95 => NOW.set(now() + self.rng.millis(1..1500)),
             95 if self.rng.chance(50.0) => self.reload(),
-            95..98 => self.servers.on_wakes(Some(self.served + 1)),
+            95..98 => self.servers.on_wakes(self.served + 1),
             _ if self.broadcasts.is_empty() => self.broadcasts = Claim::for_broadcast(&self.servers),
             _ => self.broadcasts.clear(),
         }

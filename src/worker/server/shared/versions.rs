@@ -98,9 +98,8 @@ impl Servers {
         });
     }
 
-    /// Records the total number of wake-ups that the broker has requested. `None` means that the broker is too old to
-    /// request any.
-    pub fn on_wakes(&self, wakes: Option<u32>) {
+    /// Records the total number of wake-ups that the broker has requested.
+    pub fn on_wakes(&self, wakes: u32) {
         self.update(|state| state.change_fleet(|fleet, now, actions| fleet.on_wakes(now, wakes, actions)));
     }
 

@@ -40,8 +40,6 @@ enum Beta {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
     Local,
-    /// Of release 0.11.0.
-    Older,
     Guest,
     /// Asks the broker as if another host had sent it here.
     SentGuest,
@@ -119,7 +117,6 @@ impl Scene {
     fn deliver(&mut self, mut open: Open) {
         match self.caller {
             Caller::Local => self.bench.open("client", open),
-            Caller::Older => self.bench.open("client", Open { spare_ms: None, ..open }),
             Caller::Guest | Caller::SentGuest => {
                 open.was_queued |= self.caller == Caller::SentGuest;
                 self.bench.receive_open("client", self.guest_key, open);
@@ -307,13 +304,9 @@ fn a_short_wait_ends_with_one_visit_to_a_failing_host() {
 }
 
 #[test]
-fn older_clients_refused_releases_and_sleeping_servers_ignore_the_wait() {
+fn refused_releases_and_sleeping_servers_ignore_the_wait() {
     use Local::{Asleep, Busy, Crashing, Refused};
     check(&[
-        (MIXED, Beta::Absent, Caller::Older, Some(700), "slot at 0"),
-        (&[Crashing], Beta::Healthy, Caller::Older, Some(700), "refused at 700"),
-        (&[Crashing], Beta::Healthy, Caller::Older, None, "slot at 1000"),
-        (&[Busy], Beta::Failing, Caller::Older, Some(700), "refused at 700"),
         (&[Busy, Refused], Beta::Absent, Caller::Local, Some(700), "slot at 0"),
         (&[Refused], Beta::Healthy, Caller::Local, Some(700), "refused at 700"),
         (

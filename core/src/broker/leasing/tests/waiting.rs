@@ -71,7 +71,7 @@ impl Bench {
             .on_public_message(self.now, from, None, want, &mut self.out);
     }
 
-    fn hear_news(&mut self, idle: u32, knows_want: bool) {
+    fn hear_news(&mut self, idle: u32) {
         let pools = vec![PoolNews {
             pool: pool(),
             slots: 9,
@@ -82,7 +82,7 @@ impl Bench {
             term: Term(1),
             workers: 1,
             pools: pools.clone(),
-            knows_want,
+            knows_want: true,
             is_drained: false,
         };
         self.machine.handle(self.now, &mut self.out, |machine| {
@@ -133,7 +133,7 @@ fn a_stopped_listener_delays_other_clients_only_briefly() {
 #[test]
 fn no_listener_holds_callers_of_a_pool_that_another_host_serves() {
     let mut bench = Bench::permitted();
-    bench.hear_news(0, true);
+    bench.hear_news(0);
     bench.receive("listener", Message::Recall(Recall { pool: pool() }));
     bench.open("listener", caller(3, 0));
     assert_eq!(bench.turns(), ["recall", "queued"]);
@@ -156,7 +156,7 @@ fn a_wait_counts_once_however_many_slots_decline() {
 fn the_first_clients_go_to_the_idle_slots_of_another_host() {
     let mut bench = Bench::new();
     bench.register("slot", 1, Some(key(9)));
-    bench.hear_news(0, true);
+    bench.hear_news(0);
     bench.out.clear();
     for hit in 1..=3 {
         bench.open(
@@ -168,7 +168,7 @@ fn the_first_clients_go_to_the_idle_slots_of_another_host() {
         );
     }
     assert_eq!(bench.turns(), ["queued", "want true of beta", "queued", "queued"]);
-    bench.hear_news(5, true);
+    bench.hear_news(5);
     bench.open(
         "client",
         Open {
@@ -194,24 +194,6 @@ fn the_first_clients_go_to_the_idle_slots_of_another_host() {
     assert_eq!(bench.turns(), moved);
     bench.advance_with_heartbeats(INTERVAL * 2);
     assert_eq!(bench.turns(), [""; 0]);
-}
-
-#[test]
-fn a_host_of_an_earlier_release_gets_clients_after_its_news() {
-    let mut bench = Bench::new();
-    bench.register("slot", 1, Some(key(9)));
-    bench.out.clear();
-    for hit in 1..=2 {
-        bench.open(
-            "client",
-            Open {
-                moves: true,
-                ..open(hit, 1)
-            },
-        );
-    }
-    bench.hear_news(1, false);
-    assert_eq!(bench.turns(), ["queued", "queued", "1 to beta (1 idle)"]);
 }
 
 #[test]
