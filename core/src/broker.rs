@@ -295,7 +295,7 @@ impl Machine {
                     shared.totals.add_turned_away(&pool, slots > 0);
                 }
             }
-            Message::PortableBacklog(backlog) => self.on_backlog(from, backlog.into()),
+            Message::PortableBacklog(backlog) => self.on_backlog(from, backlog.report),
             Message::Backlog(report) => self.on_backlog(from, report),
             Message::Recall(Recall { pool }) => self.leasing.on_recalled(shared, from, &pool),
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),

@@ -37,10 +37,6 @@ pub(super) struct SharedBrokers<'a> {
     /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which
     /// disables the backlog.
     pub(super) number: u64,
-    /// Set once the local broker has shown that it understands BACKLOG. A 0.4.0 broker would log each one as an unknown
-    /// message.
-    /// Needed by: listeners beside a broker of 0.4.0.
-    pub(super) knows_backlog: bool,
 }
 
 impl Brokers for SharedBrokers<'_> {
@@ -80,7 +76,6 @@ impl<'a> SharedBrokers<'a> {
             met: BTreeSet::new(),
             has_logged_others: false,
             number: getrandom::u64().unwrap_or(0),
-            knows_backlog: false,
         };
         brokers.of(None)?;
         Ok(brokers)
@@ -264,14 +259,7 @@ impl<'a> SharedBrokers<'a> {
 
     fn send_backlog(&mut self, host: Option<&str>, report: BacklogReport) {
         let listener = self.number;
-        self.tell_host(
-            host,
-            &if self.knows_backlog && host.is_none() {
-                Message::Backlog(BacklogReport { listener, ..report })
-            } else {
-                Message::PortableBacklog(BacklogReport { listener, ..report }.into())
-            },
-        );
+        self.tell_host(host, &Message::Backlog(BacklogReport { listener, ..report }));
     }
 
     /// Sends a message to the local broker. The message may be lost, which the broker tolerates.

@@ -286,7 +286,6 @@ impl<'a> Clients<'a> {
                     self.shared
                         .backlogs
                         .on_permit(clock::now(), &driver.session.config.pool);
-                    self.shared.brokers.knows_backlog = true;
                 }
                 if let (Some(id), Message::Placement(placement)) = (id, &message) {
                     self.wait_limit.on_placement(clock::now(), id, host, placement);
@@ -358,7 +357,6 @@ impl<'a> Clients<'a> {
         } else {
             // A new broker does not know which backlogs its predecessor allowed.
             self.shared.backlogs.on_recall(None);
-            self.shared.brokers.knows_backlog = false;
         }
         for id in self.ids() {
             if let Some(driver) = self.table.get_mut(id).and_then(CallerPhase::driver)

@@ -10,7 +10,7 @@ use zhit_core::frame::Over;
 use zhit_core::passed_connection::{Action, ConnectionView, Event, PassedConnection};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::time::milliseconds;
-use zhit_core::protocol::{Moment, SocketFraming, TraceId, WorkerInstance};
+use zhit_core::protocol::{Moment, SocketFraming, WorkerInstance};
 use zhit_core::session::Config;
 
 use super::counts::log_failure;
@@ -34,17 +34,14 @@ pub(super) struct PassedHit {
 
 /// Builds the handover that describes a client to the slot that sent `opened`.
 pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, options: &ListenOptions) -> Handover {
-    let takes_wait = opened.offer.as_ref().is_some_and(|offer| offer.takes_wait);
-    let takes_trace = opened.offer.as_ref().is_some_and(|offer| offer.takes_trace);
-    let origin = if opened.takes_origin { &config.origin } else { "" };
     Handover {
         hit: opened.hit,
         framing: options.framing,
         idle_max: options.idle,
         label: config.label.clone(),
-        trace: if takes_trace { config.trace } else { TraceId::NONE },
-        origin: origin.to_owned(),
-        waited_ms: milliseconds(waited).max(u32::from(!waited.is_zero())) * u32::from(takes_wait),
+        trace: config.trace,
+        origin: config.origin.clone(),
+        waited_ms: milliseconds(waited).max(u32::from(!waited.is_zero())),
     }
 }
 

@@ -210,14 +210,8 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
     else {
         panic!("no Hit")
     };
-    for (takes_origin, origin) in [(true, "web1 at 10.0.0.5"), (false, "")] {
-        let opened = Opened {
-            takes_origin,
-            ..Opened::default()
-        };
-        let handover = passed::handover(&opened, &config, Duration::ZERO, &options);
-        assert_eq!([handover.label, handover.origin], ["web2", origin]);
-    }
+    let handover = passed::handover(&Opened::default(), &config, Duration::ZERO, &options);
+    assert_eq!([handover.label, handover.origin], ["web2", "web1 at 10.0.0.5"]);
     let (mut session, mut outbox) = (Session::open(now, HitKey::from_bytes([7; 16]), *config), Vec::new());
     session.on_tick(now, &mut outbox);
     assert!(matches!(&outbox[..], [(_, Message::Open(open))] if open.origin == "web1 at 10.0.0.5"));

@@ -39,9 +39,7 @@ const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Flag: the framing is `raw`.
 const RAW: u8 = 1;
 
-/// Flag: the origin, prefixed with its length, precedes the label. Slots of older releases mistake any flag for
-/// [`RAW`].
-/// Needed by: listeners beside a worker that has not been upgraded. They set a flag only if its OPENED allows it.
+/// Flag: the origin, prefixed with its length, precedes the label.
 const HAS_ORIGIN: u8 = 2;
 
 /// Flag: the waiting time precedes the origin.
@@ -61,13 +59,11 @@ pub struct Handover {
     pub idle_max: Option<Duration>,
     /// The client's name for the Hit, which `zhit ping` shows.
     pub label: String,
-    /// The caller's trace. Leave it empty unless the slot's offer has `takes_trace`.
+    /// The caller's trace.
     pub trace: TraceId,
-    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`. Leave it empty unless the slot's
-    /// OPENED has `takes_origin`.
+    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`.
     pub origin: String,
-    /// How many milliseconds the client has waited in the listener. Leave it 0 unless the slot's offer has
-    /// `takes_wait`.
+    /// How many milliseconds the client has waited in the listener.
     pub waited_ms: u32,
 }
 
@@ -530,7 +526,7 @@ mod tests {
         assert_eq!(text, "hello");
     }
 
-    /// Older releases know only this form. No label can look like an origin in it.
+    /// No label can look like an origin.
     #[test]
     fn without_an_origin_all_bytes_after_the_idle_time_are_the_label() {
         for (flag, framing) in [(0, SocketFraming::Zhit), (1, SocketFraming::Raw)] {

@@ -73,10 +73,7 @@ pub struct Opened {
     /// Set if nobody asked for this Hit, and the slot is offering it to a listener for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
-    /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread
-    /// that.
-    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no
-    /// origin without it.
+    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the origin of its client.
     #[cbor(n(13), skip_if = "fields::is_default")]
     pub takes_origin: bool,
 }
@@ -94,13 +91,10 @@ pub struct Offer {
     /// message.
     #[n(2)]
     pub ended: Option<HitKey>,
-    /// The listener may pass a connection together with the time that its client has waited. Slots of older releases
-    /// would misread that.
-    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no wait
-    /// without it.
+    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the time that its client has waited.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub takes_wait: bool,
-    /// Like `takes_wait`, but for the client's trace.
+    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without its client's trace.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub takes_trace: bool,
 }

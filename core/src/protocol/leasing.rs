@@ -382,9 +382,8 @@ pub struct TurnedAway {
     pub pool: String,
 }
 
-/// BACKLOG in the form of release 0.4.0.
-/// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to
-/// 0.6.0 refuse BACKLOG from there; and a listener or broker of 0.4.0 on this host.
+/// BACKLOG, encoded as a WITHDRAW. Brokers read it, but no listener of this release sends it.
+/// Needed by: 0.17.0, which sends it to other hosts, and to its own until it has a permit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortableBacklog {
     /// A key that identifies the listener, and belongs to no Hit.

@@ -100,7 +100,7 @@ messages! {
         Withdraw { hit, attempt };
         /// Client to broker: reports that the client did not get a slot.
         TurnedAway { hit, attempt };
-        /// Listener to broker: BACKLOG in a form that older brokers accept.
+        /// Listener to broker: another form of BACKLOG.
         PortableBacklog { hit };
     }
     Ping = 0x50, overloads::read_ping {

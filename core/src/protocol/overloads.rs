@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 use super::codec::{self, Payload};
 use super::fields;
 use super::head::{Encoded, Head, MessageError};
-use super::ids::{BroadcastId, HitKey, ReturnPath, SlotId, WorkerInstance};
+use super::ids::{BroadcastId, ReturnPath, SlotId, WorkerInstance};
 use super::limits::{MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use super::message::{
     Ask, BacklogReport, Cancel, Confirm, ListBroadcasts, ListHosts, ListUsage, Message, Ping, Pong, PortableBacklog,
@@ -209,24 +209,6 @@ impl Overload for PortableBacklog {
             ..WithdrawFields::default()
         };
         codec::write(head, &fields, None)
-    }
-}
-
-impl From<BacklogReport> for PortableBacklog {
-    fn from(report: BacklogReport) -> Self {
-        let listener = u128::from(report.listener);
-        let hit = HitKey::from_bytes((listener << 64 | listener).to_be_bytes());
-        Self { hit, report }
-    }
-}
-
-impl From<PortableBacklog> for BacklogReport {
-    fn from(PortableBacklog { hit, mut report }: PortableBacklog) -> Self {
-        // Older listeners identify themselves only by the key.
-        if report.listener == 0 {
-            report.listener = hit.number();
-        }
-        report
     }
 }
 

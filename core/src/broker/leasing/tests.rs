@@ -1598,7 +1598,7 @@ fn a_postponed_open_of_a_guest_keeps_its_place() {
 
 #[test]
 fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
-    use crate::protocol::message::{BacklogReport, PoolQueue};
+    use crate::protocol::message::{BacklogReport, PoolQueue, PortableBacklog};
     let mut report = BacklogReport {
         listener: 7,
         ..BacklogReport::default()
@@ -1608,7 +1608,10 @@ fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
         waiting: 3,
     };
     report.usage.queues = vec![queue("default"), queue("forbidden")];
-    let portable = Message::PortableBacklog(report.clone().into());
+    let portable = Message::PortableBacklog(PortableBacklog {
+        hit: key(7),
+        report: report.clone(),
+    });
     for message in [Message::Backlog(report), portable] {
         let mut bench = Bench::new();
         let from = peer("web").public();
