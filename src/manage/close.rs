@@ -75,13 +75,6 @@ fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, inquirer: &mut I
                        waiting Hit, stop its client";
             Err(ExitError::with(Exit::Lost, why))
         }
-        Some((host, Answer::Unsupported, _)) => {
-            let why = format!(
-                "cannot close {id}: {host} has an older release of zhit, which closes Hits only by their KEY; restart its broker with this \
-                 release"
-            );
-            Err(ExitError::with(Exit::Usage, why))
-        }
         Some((host, _, reason)) if hosts.pongs().next().is_some() => {
             let why = format!("cannot close {id}, which may be on {host}: {reason}");
             Err(ExitError::with(Exit::Incomplete, why))

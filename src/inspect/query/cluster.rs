@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use zhit_core::protocol::message::PongWorker;
 use zhit_core::protocol::{SlotId, WorkerId};
 
 use super::inquirer::Inquirer;
@@ -80,7 +79,7 @@ impl Inquirer<'_> {
     /// Returns the reason if a host refuses to tell this key who is using its slots, or `None` if no host that answered
     /// has refused.
     pub(crate) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
-        let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
+        let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Skipped));
         // This also records the current connection's refusal for later calls.
         let refusals = self.brokers.refusals();
         if is_missing { refusals.first().cloned() } else { None }
@@ -97,19 +96,12 @@ pub(crate) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
 }
 
 /// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches
-/// any pool. Older brokers do not report which slots are busy, so all slots of their busy workers are listed.
-/// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
+/// any pool.
 pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<HostQuestion> {
     let mut recipients = Vec::new();
     for ((host, _), answer) in hosts.answers() {
-        let slots: Vec<SlotId> = match answer {
-            Answer::Usage(usage) => usage.busy.clone(),
-            Answer::Pong(pong, _) if matches!(hosts.answer(host, Question::Usage), Some(Answer::Unsupported)) => {
-                pong.workers.iter().flat_map(slots_if_busy).collect()
-            }
-            _ => continue,
-        };
-        for slot in slots {
+        let Answer::Usage(usage) = answer else { continue };
+        for &slot in &usage.busy {
             if let Some(target) = target
                 && !includes_slot(target, slot)
             {
@@ -130,10 +122,4 @@ pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<
 /// Whether the slot matches the target's worker and slot number, where given.
 fn includes_slot(target: &Target, slot: SlotId) -> bool {
     target.worker.is_none_or(|worker| worker == slot.worker) && target.slot.is_none_or(|number| number == slot.number)
-}
-
-fn slots_if_busy(worker: &PongWorker) -> impl Iterator<Item = SlotId> {
-    let slots = if worker.busy > 0 { worker.slots } else { 0 };
-    let id = worker.worker;
-    (1..=slots).map(move |number| SlotId::new(id, number))
 }

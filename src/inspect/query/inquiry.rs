@@ -46,9 +46,8 @@ pub(crate) enum Answer {
     Managed(Managed),
     /// The host is unreachable, but a broker remembers that it was drained, so it was probably switched off on purpose.
     Off,
-    /// The broker answered only later questions, because it runs an older release.
-    /// Needed by: `zhit ping`, `zhit top` and `zhit client --close ID`, on hosts whose brokers do not know a question.
-    Unsupported,
+    /// The broker answered only later questions, as it does if the sender may not ask this one.
+    Skipped,
     /// The connected broker reports that it cannot reach the recipient's host, for this reason.
     Unreachable(String),
     /// No answer within this time.
@@ -67,7 +66,7 @@ impl Answer {
             ),
             Self::Pong(..) | Self::State(..) | Self::Usage(_) | Self::End(_) | Self::Managed(_) => None,
             Self::Off => Some("it was drained, and does not answer now".to_owned()),
-            Self::Unsupported => Some("it has an older release of zhit".to_owned()),
+            Self::Skipped => Some("its broker skipped the question, perhaps because you may not ask it".to_owned()),
             Self::Unreachable(reason) => Some(reason.clone()),
             Self::Silent(waited) => Some(format!("no answer within {}", span(*waited))),
             Self::Unconnected(waited, cause) => Some(cause.after(&Self::Silent(*waited).silence_reason()?)),
@@ -84,7 +83,7 @@ impl Answer {
         match self {
             Self::Pong(pong, _) => problem(pong).is_some(),
             Self::State(state, _) => matches!(state.state, WorkState::Stopped | WorkState::Stalled),
-            Self::Usage(_) | Self::End(_) | Self::Managed(_) | Self::Off | Self::Unsupported => false,
+            Self::Usage(_) | Self::End(_) | Self::Managed(_) | Self::Off | Self::Skipped => false,
             Self::Unreachable(_) | Self::Silent(_) | Self::Unconnected(..) => true,
         }
     }
@@ -239,7 +238,7 @@ impl Inquiry {
         };
         if question == Question::Broker {
             // A broker answers its questions in order.
-            self.record_others(&host, |other| other < Question::Broker, &Answer::Unsupported);
+            self.record_others(&host, |other| other < Question::Broker, &Answer::Skipped);
         }
         if let Some(place) = self.all.get_mut(&(host, question))
             && place.as_ref().is_none_or(Answer::is_early)

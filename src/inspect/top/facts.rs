@@ -112,11 +112,7 @@ impl Facts {
                         host.pools.entry(queue.pool.clone()).or_default().waiting += queue.waiting;
                     }
                     for client in usage.waiting.iter().filter(|client| is_wanted(&client.pool)) {
-                        let mut client = client.clone();
-                        if is_listener(answers, name, client.pid) {
-                            client.pid = 0;
-                        }
-                        facts.waiting.push((name.clone(), client));
+                        facts.waiting.push((name.clone(), client.clone()));
                     }
                 }
                 _ => {}
@@ -162,15 +158,6 @@ impl Facts {
         self.unasked_hosts = unasked.count;
         self.troubles.insert(0, Cell::painted(unasked.text, Paint::Warn));
     }
-}
-
-/// Whether this process of the host is a listener, which must not be mistaken for its caller.
-/// Needed by: brokers and listeners up to 0.13.0, which give a waiting caller the pid of its listener.
-fn is_listener(answers: &Inquiry, host: &str, pid: u32) -> bool {
-    let Some(Answer::Pong(pong, _)) = answers.answer(host, Question::Broker) else {
-        return false;
-    };
-    troubles::listeners(pong).any(|listener| listener.pid == pid) || pong.workers.iter().any(|worker| worker.pid == pid)
 }
 
 /// The problems of workers and listeners, and then those that brokers report.
