@@ -16,8 +16,6 @@ pub(super) struct Renamed {
     pub(super) text: String,
     /// In the order of the text.
     pub(super) suffixes: Vec<Suffix>,
-    /// The first alias in the original text that would get the wrong value.
-    pub(super) misread: Token,
 }
 
 /// Characters that were appended to a name.
@@ -47,8 +45,10 @@ pub(super) fn rename_repeated(text: &str) -> Option<Renamed> {
         return None;
     }
     let tokens = libyaml::scan(text);
+    if !would_be_misread(text, &tokens) {
+        return None;
+    }
     let mut renamed = Renamed {
-        misread: first_misread(text, &tokens)?.clone(),
         text: String::with_capacity(text.len()),
         suffixes: Vec::new(),
     };
@@ -86,12 +86,12 @@ pub(super) fn rename_repeated(text: &str) -> Option<Renamed> {
     Some(renamed)
 }
 
-pub(super) fn name_of<'a>(text: &'a str, token: &Token) -> &'a str {
+fn name_of<'a>(text: &'a str, token: &Token) -> &'a str {
     &text[token.bytes.start + 1..token.bytes.end]
 }
 
-/// The first alias of a repeated anchor that is not the last anchor in its document.
-fn first_misread<'a>(text: &str, tokens: &'a [Token]) -> Option<&'a Token> {
+/// Whether an alias names a repeated anchor that is not the last anchor in its document.
+fn would_be_misread(text: &str, tokens: &[Token]) -> bool {
     for document in tokens.split(|token| token.kind == TokenKind::DocumentMarker) {
         let last_anchor = document.iter().rposition(|token| token.kind == TokenKind::Anchor);
         let mut is_overwritten: HashMap<&str, bool> = HashMap::new();
@@ -101,11 +101,11 @@ fn first_misread<'a>(text: &str, tokens: &'a [Token]) -> Option<&'a Token> {
                 let is_repeated = is_overwritten.contains_key(name);
                 is_overwritten.insert(name, is_repeated && Some(index) != last_anchor);
             } else if is_overwritten.get(name) == Some(&true) {
-                return Some(token);
+                return true;
             }
         }
     }
-    None
+    false
 }
 
 /// Whether some `*name` follows two `&name`, even in a comment or command. This spares most layouts the scanner.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::iter::Enumerate;
 
 use serde::Deserialize as _;
-use zhit_core::text::{TextPosition, shortened};
 
 use super::check::{InvalidValue, check};
 use super::error::Source;
@@ -72,31 +71,16 @@ pub fn parse_checked(
         text: &renamed.text,
         suffixes: &renamed.suffixes,
     };
-    let (layouts, mut warnings) = match parse_documents(corrected, &check_more) {
-        Ok(parsed) => parsed,
-        // Releases up to 0.12.0 accepted this file because they misread it, so explain what has changed.
-        Err(error) if parse_documents(source, &check_more).is_ok() => {
-            return Err(format!(
+    parse_documents(corrected, &check_more).map_err(|error| {
+        // The file is valid if an alias means another anchor of that name, so its author probably meant that one.
+        if parse_documents(source, &check_more).is_ok() {
+            format!(
                 "{error}; this file repeats an anchor, and *NAME means the nearest &NAME before it: give each anchor its own name"
-            ));
+            )
+        } else {
+            error
         }
-        Err(error) => return Err(error),
-    };
-    // Needed by: clusters in which hosts of releases up to 0.12.0 read the same file.
-    let is_unchanged = parse_documents(source, |_| Ok(Vec::new())).is_ok_and(|(earlier, _)| earlier == layouts);
-    if !is_unchanged {
-        let alias = &renamed.misread;
-        let name = shortened(anchors::name_of(text, alias));
-        let cause = format!(
-            "&{name} occurs more than once, so hosts with zhit 0.12.0 or earlier still misread this *{name}; give each anchor its own name"
-        );
-        let position = TextPosition {
-            line: alias.line,
-            column: alias.column,
-        };
-        warnings.push(source.error(Some(position), &cause));
-    }
-    Ok((layouts, warnings))
+    })
 }
 
 fn parse_documents(

@@ -4,7 +4,7 @@ use serde::Deserialize as _;
 use xxhash_rust::xxh3::xxh3_64;
 use yaml_rust2::{YamlEmitter, YamlLoader};
 
-use crate::layout::{parse_all, parse_checked, parse_stored};
+use crate::layout::{parse_all, parse_stored};
 
 /// Includes a name that the renaming would choose.
 const NAMES: [&str; 4] = ["a", "base", "a-1", "B_2"];
@@ -85,9 +85,8 @@ fn generated_layouts_mean_what_an_independent_parser_reads() {
         let plain = expanded(&text);
         let (layouts, warnings) = parse_stored("l", &text).expect(&text);
         assert_eq!(layouts, parse_all("l", &plain).unwrap(), "{text}");
-        let was_misread = read_by_serde_yaml(&text) != read_by_serde_yaml(&plain);
-        assert_eq!(warnings.len(), usize::from(was_misread), "{text}");
-        misread += warnings.len();
+        assert_eq!(warnings.concat(), "", "{text}");
+        misread += usize::from(read_by_serde_yaml(&text) != read_by_serde_yaml(&plain));
     }
     assert!((30..270).contains(&misread), "{misread}");
 }
@@ -111,23 +110,6 @@ fn errors_are_the_same_as_with_unique_names() {
             parse_all("l", &(text + end)).unwrap_err()
         };
         assert_eq!(error("a"), error("b"));
-    }
-}
-
-#[test]
-fn only_a_changed_meaning_gets_a_warning() {
-    let warnings = |last: &str| {
-        let text =
-            format!("\u{feff}\ncluster: a\nx-1: [&n 1, &n 2, &m {last}]\npools: {{p: {{handler: [cat], slots: *n}}}}");
-        parse_checked("l", &text, |_| Ok(Vec::new())).unwrap().1.concat()
-    };
-    assert_eq!(warnings("2"), "");
-    for last in ["3", "text"] {
-        assert!(
-            warnings(last).starts_with("l:4:36: &n occurs more than once"),
-            "{}",
-            warnings(last)
-        );
     }
 }
 
