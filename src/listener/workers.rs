@@ -29,9 +29,7 @@ pub(super) struct WatchedWorkers<'a> {
     epoll: OwnedFd,
     /// One process per worker.
     watched: Vec<Watched>,
-    /// Ids and pids of workers that cannot be watched, because they run in another container or belong to an older
-    /// release.
-    /// Needed by: today's workers in other containers.
+    /// Ids and pids of workers that cannot be watched, because they run in another container.
     unwatched: BTreeSet<(WorkerId, u32)>,
 }
 
@@ -68,7 +66,7 @@ impl<'a> WatchedWorkers<'a> {
         let is_it = |member: &WorkerInstance| member.worker == id && life_of_worker(self.dir, *member) == Life::Runs;
         let worker = Workers::with_file(self.dir).ok()?.into_iter().find(is_it)?;
         let file = WorkerFile::open(self.dir, worker).ok()??;
-        if !file.is_in_this_container() || !file.marks_connections() {
+        if !file.is_in_this_container() {
             self.unwatched.insert((id, pid));
             return None;
         }

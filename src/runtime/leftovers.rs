@@ -75,7 +75,7 @@ pub fn life_of_worker(dir: &RuntimeDir, member: WorkerInstance) -> Life {
     let error = match File::open(workers::directory_of(dir, member)) {
         Ok(scratch) => {
             return match scratch.try_lock_shared() {
-                // The directory may have been replaced. A worker of 0.14.0 even recreates it without a lock.
+                // The directory may have been replaced.
                 Ok(()) if WorkerFile::process(dir, member) == Some(Life::Runs) => Life::Runs,
                 Ok(()) => Life::Ended,
                 Err(TryLockError::WouldBlock) => Life::Runs,

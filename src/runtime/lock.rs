@@ -107,7 +107,7 @@ impl HostLock {
         Ok(Some(Self(file)))
     }
 
-    pub(super) fn path_in(dir: &RuntimeDir) -> PathBuf {
+    fn path_in(dir: &RuntimeDir) -> PathBuf {
         dir.open_path().join(LOCK)
     }
 

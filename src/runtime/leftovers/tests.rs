@@ -102,36 +102,12 @@ fn a_new_worker_removes_the_unused_sockets_of_its_number() {
     assert!(!own.exists() && other.exists() && used.exists());
 }
 
-/// Leaves only a worker's state file, as a broker of 0.14.0 does. Returns `None` without birth times.
-fn worker_without_directory(dir: &RuntimeDir) -> Option<WorkerInstance> {
-    HostLock::open(dir).unwrap();
-    let (member, _) = killed_worker(dir, 1);
-    fs::remove_dir_all(workers::directory_of(dir, member)).unwrap();
-    dir.path().metadata().unwrap().created().ok().map(|_| member)
-}
-
+/// The worker may have locked a lock file that was removed since.
 #[test]
-fn a_new_worker_shows_that_a_predecessor_without_a_directory_has_ended() {
+fn a_free_number_does_not_end_a_worker_whose_directory_is_missing() {
     let (_base, dir) = opened();
-    let Some(ghost) = worker_without_directory(&dir) else {
-        return;
-    };
-    let _next = Presence::enter(&dir, &worker_info()).unwrap();
-    assert_eq!(life_of_worker(&dir, ghost), Life::Ended);
-}
-
-#[test]
-fn a_free_number_in_a_newer_lock_file_does_not_end_a_worker() {
-    let (_base, dir) = opened();
-    let Some(elsewhere) = worker_without_directory(&dir) else {
-        return;
-    };
-    let born_at = |name: &str| dir.path().join(name).metadata().unwrap().created().unwrap();
-    // Birth times have the resolution of the kernel's tick.
-    while born_at("host.lock") <= born_at("members/w1.00000000000000ff") {
-        fs::remove_file(dir.path().join("host.lock")).unwrap();
-        fs::write(dir.path().join("host.lock"), "").unwrap();
-    }
+    let (elsewhere, _) = killed_worker(&dir, 1);
+    fs::remove_dir_all(workers::directory_of(&dir, elsewhere)).unwrap();
     let next = Presence::enter(&dir, &worker_info()).unwrap();
     assert_eq!(next.member().worker, elsewhere.worker);
     assert!(matches!(life_of_worker(&dir, elsewhere), Life::Unknown(_)));

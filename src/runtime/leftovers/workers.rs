@@ -1,17 +1,16 @@
 //! Removes the files and sockets of dead workers.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
 use zhit_core::protocol::{WorkerId, WorkerInstance};
 
-use super::{life_of_worker, may_have_process};
+use super::life_of_worker;
 use crate::os::{Life, empty_tree, remove_tree};
-use crate::runtime::state::{WorkerFile, worker_name, worker_of};
+use crate::runtime::state::{worker_name, worker_of};
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError, Workers, files};
 
 pub(super) fn directory_of(dir: &RuntimeDir, member: WorkerInstance) -> PathBuf {
@@ -108,24 +107,6 @@ pub(in crate::runtime) fn clean_up_number(dir: &RuntimeDir, id: WorkerId, _role:
     let sockets = sockets(dir).unwrap_or_default().into_iter();
     for (_, socket) in sockets.filter(|(owner, _)| *owner == id) {
         remove_socket_if_unused(&socket);
-    }
-    let members = Workers::with_file(dir).unwrap_or_default().into_iter();
-    for member in members.filter(|member| member.worker == id) {
-        restore_directory_if_ended(dir, member);
-    }
-}
-
-/// Gives an earlier worker with the caller's number an unlocked directory again, which shows that it has ended.
-///
-/// Needed by: runtime directories in which a broker of 0.14.0 or earlier removed the directory before the state file.
-fn restore_directory_if_ended(dir: &RuntimeDir, member: WorkerInstance) {
-    let born_at = |path: PathBuf| path.symlink_metadata().and_then(|found| found.created()).ok();
-    let births = born_at(HostLock::path_in(dir)).zip(born_at(state_file_of(dir, member)));
-    // The caller could take the number, but that says nothing about a worker that locked an earlier file.
-    let used_this_lock = births.is_some_and(|(lock, state_file)| lock <= state_file);
-    if used_this_lock && !WorkerFile::has_left(dir, member) && !may_have_process(dir, member) {
-        // Usually the directory exists. After any other failure, the next worker with this number tries again.
-        let _ = DirBuilder::new().mode(0o700).create(directory_of(dir, member));
     }
 }
 

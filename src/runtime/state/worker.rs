@@ -194,11 +194,6 @@ impl WorkerFile {
         container == 0 || Container(container).is_this()
     }
 
-    /// Whether the worker marks a connection when it begins to serve it. Older releases do not.
-    pub fn marks_connections(&self) -> bool {
-        self.0.shape.header > CONTAINER
-    }
-
     /// Makes the file look as if its worker ran in another container.
     #[cfg(test)]
     pub fn move_to_another_container(&self) {
