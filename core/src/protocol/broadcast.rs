@@ -79,7 +79,7 @@ pub struct ListedWorker {
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub is_private: bool,
     /// Always set. Needed by: 0.17.0, which otherwise refuses to cancel a broadcast on this worker.
-    #[cbor(n(4), skip_if = "fields::is_default")]
+    #[cbor(n(4), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub can_cancel: bool,
     /// Set if the process has registered anew. Always `None` if it or its broker runs release 0.12.0 or older.
     #[n(5)]

@@ -4,8 +4,11 @@
 //! the fields in the same frame; a longer one is a second frame. Only short bodies are copied.
 //!
 //! The hosts of a cluster are upgraded one by one, so readers ignore unknown fields. Add a new field at the end of its
-//! struct, with the next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because older releases do
-//! not send it. A message that omits the field then keeps its old length.
+//! struct, with the next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because the previous
+//! release does not send it. A message that omits the field then keeps its old length.
+//!
+//! Removing a field takes two releases. The first stops reading it but still sends it, and decodes messages without it
+//! (`fields::expiring_flag`, checked in `tests.rs`). The second stops sending it. Its number is never used again.
 
 use std::convert::Infallible;
 

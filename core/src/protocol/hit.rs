@@ -65,16 +65,15 @@ pub struct Opened {
     /// Whether the slot still accepts, in order, the bytes that are in flight on the other route.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub takes_late: bool,
-    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Slots and brokers of
-    /// older releases ignore that flag.
-    /// Needed by: clients with `--server-speaks-first`, to notice a slot or broker without it.
-    #[cbor(n(11), skip_if = "fields::is_default")]
+    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Needed by: 0.17.0,
+    /// which ends such a Hit if the slot does not confirm the flag.
+    #[cbor(n(11), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub server_speaks_first: bool,
     /// Set if nobody asked for this Hit, and the slot is offering it to a listener for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
     /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the origin of its client.
-    #[cbor(n(13), skip_if = "fields::is_default")]
+    #[cbor(n(13), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub takes_origin: bool,
 }
 
@@ -92,10 +91,10 @@ pub struct Offer {
     #[n(2)]
     pub ended: Option<HitKey>,
     /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the time that its client has waited.
-    #[cbor(n(3), skip_if = "fields::is_default")]
+    #[cbor(n(3), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub takes_wait: bool,
     /// Always set. Needed by: 0.17.0, which otherwise passes a connection without its client's trace.
-    #[cbor(n(4), skip_if = "fields::is_default")]
+    #[cbor(n(4), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub takes_trace: bool,
 }
 

@@ -32,10 +32,8 @@ pub struct Open {
     /// The broker may take the client out of the queue when another host has idle slots.
     #[n(1)]
     pub moves: bool,
-    /// Only in earlier releases: the slot ends the Hit after the request in `packet`. Their clients also send CLOSE, so
-    /// slots ignore this.
-    /// Needed by: the clients of those releases, which still send this field.
-    #[n(2)]
+    /// Never set, but always encoded. Needed by: 0.17.0, which rejects an OPEN without this field.
+    #[cbor(n(2), default, decode_with = "fields::expiring_flag")]
     pub close_after: bool,
     /// Resume the Hit instead of starting it, because a slot has served it before. A slot that is not serving the Hit
     /// declines. If `age_ms` is set but `dir` is not, no slot has answered yet, and the flag only forbids a broker that

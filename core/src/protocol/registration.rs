@@ -74,7 +74,7 @@ pub struct Register {
     #[cbor(n(18), skip_if = "fields::is_default")]
     pub is_quiet: bool,
     /// Always set by a control thread. Needed by: 0.17.0, which otherwise refuses to cancel the worker's broadcasts.
-    #[cbor(n(19), skip_if = "fields::is_default")]
+    #[cbor(n(19), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub can_cancel: bool,
     /// From a slot: what its next Hit would find. Always the default up to release 0.10.0.
     #[cbor(n(20), skip_if = "fields::is_default")]
