@@ -25,8 +25,8 @@ struct Host {
     ask_at: Moment,
     owes_since: Option<Moment>,
     is_silent: bool,
-    /// Whether its broker counts callers that wait on other machines. Brokers up to release 0.5.0 do not.
-    /// Needed by: listeners that watch a broker of 0.5.0 or older.
+    /// Whether its broker counts callers that wait on other machines. It does not if there is no route to it, or if it
+    /// answered through a relay.
     counts_callers: bool,
     /// The current pause, while the host refuses the key.
     refused_pause: Option<Duration>,
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_of_an_older_release_counts_while_it_answers_and_has_a_worker_that_stays() {
+    fn a_host_behind_a_relay_counts_while_it_answers_and_has_a_worker_that_stays() {
         let answer = |watch: &mut HostWatch, draining| {
             let workers = vec![PongWorker {
                 pool: "pages".to_owned(),

@@ -305,9 +305,8 @@ impl Slot {
         is_free && self.decline_reason(open).is_none() && !self.is_forbidden(open)
     }
 
-    /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such
-    /// clients.
-    /// Needed by: workers that use a broker of 0.2.0.
+    /// Whether the pool is private, and the client is on another host. The broker refuses such clients too, but the
+    /// slot does not rely on that.
     fn is_forbidden(&self, open: &Open) -> bool {
         self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
     }

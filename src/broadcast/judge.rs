@@ -1,8 +1,8 @@
 //! Decides whether the servers of a worker did what was asked. Pure.
 //!
 //! A server with methods reports an exception in a successful reply, so its worker answers *ok*. That cannot change in
-//! the server or the worker: released servers are compiled, and released versions of `ask_all` read exceptions only
-//! from such replies. The issuer therefore corrects each answer before the coordinator counts it.
+//! the server or the worker: users have compiled their servers, and `ask_all` reads exceptions only from such replies.
+//! The issuer therefore corrects each answer before the coordinator counts it.
 
 use std::collections::BTreeMap;
 

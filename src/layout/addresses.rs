@@ -189,8 +189,8 @@ impl Kind for ServerAddress {
         Ok(Self::Tcp(Address::Name { host, port }))
     }
 
-    /// Earlier releases treated any text with a slash as a path, even `http://localhost:80`, and allowed any character
-    /// in a host name.
+    /// In a stored layout, any text with a slash is a path, even `http://localhost:80`, and a host name may contain any
+    /// character.
     fn stored(text: &str) -> Option<Self> {
         if text.contains('/') {
             return Some(Self::Path(text.into()));

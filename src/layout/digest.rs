@@ -2,12 +2,12 @@
 //!
 //! Hosts of different releases compare digests, so the hashed text is part of the protocol. **Never change the text for
 //! a layout that a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug`
-//! output because 0.9.0 hashed that, but all names are spelled out here, and only types of the standard library are
-//! formatted with `{:?}`.
+//! output, but all names are spelled out here, and only types of the standard library are formatted with `{:?}`.
 //!
 //! A new setting needs no change here: it is appended to the text, but only if it is set.
 //!
-//! Needed by: hosts of 0.9.0 and earlier, which compare their digests with ours.
+//! Brokers and `zhit reload` compare the digests, so a different text would make them report equal layouts as
+//! different.
 
 #![allow(
     clippy::unnecessary_debug_formatting,
@@ -27,8 +27,7 @@ use super::{
 };
 use crate::net::Address;
 
-/// 0.8.0 added these fields, but removed them from the hashed text when unused, so that its digests matched those of
-/// 0.7.0. It also removed these strings wherever they appeared in user-supplied text.
+/// These unused settings are left out of the hashed text. So are the same strings in user-supplied text.
 const OMITTED: [&str; 4] = [
     " min_processes: None, shrink_after: None,",
     ", preloads: false",

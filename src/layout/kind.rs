@@ -9,8 +9,8 @@ use zhit_core::text;
 use zhit_core::text::quoted;
 
 thread_local! {
-    /// Set while a layout is being read the way earlier releases read it. This is thread-local because serde passes no
-    /// context to the fields of a struct.
+    /// Set while a stored layout is being read leniently. This is thread-local because serde passes no context to the
+    /// fields of a struct.
     static IS_STORED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -44,8 +44,8 @@ pub trait Kind: Sized {
         })
     }
 
-    /// What earlier releases took this text to mean, although `read` now rejects it. Stored layouts keep that meaning.
-    /// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
+    /// What this text means in a stored layout, although `read` rejects it. A layout that zhit once accepted must still
+    /// open whole, with the same meaning.
     fn stored(_text: &str) -> Option<Self::Value> {
         None
     }
@@ -66,7 +66,7 @@ pub trait Kind: Sized {
     }
 }
 
-/// Runs `read` in a mode that accepts whatever earlier releases accepted ([`Kind::stored`]).
+/// Runs `read` in a mode that accepts whatever a stored layout may contain ([`Kind::stored`]).
 pub(super) fn as_stored<T>(read: impl FnOnce() -> T) -> T {
     IS_STORED.set(true);
     let result = read();
@@ -87,7 +87,7 @@ macro_rules! visit_scalars {
 }
 pub(super) use visit_scalars;
 
-/// Whether to reject only what earlier releases rejected.
+/// Whether to reject only what no stored layout can contain.
 pub(super) fn is_stored() -> bool {
     IS_STORED.get()
 }

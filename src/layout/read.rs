@@ -170,12 +170,11 @@ fn has_deep_brackets(text: &str) -> bool {
     })
 }
 
-/// Reads all layouts in a stored text, and returns them with warnings. An ambiguous value keeps the meaning that
-/// earlier releases gave it, although its author may have intended another.
+/// Reads all layouts in a stored text, and returns them with warnings. An ambiguous value keeps the meaning that it had
+/// when it was stored, although its author may have intended another. A stored layout must open whole.
 ///
 /// # Errors
 /// If the text is invalid even with those meanings.
-/// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
 pub fn parse_stored(file: &str, text: &str) -> Result<(Layouts, Vec<String>), String> {
     match parse_checked(file, text, |_| Ok(Vec::new())) {
         Ok(parsed) => Ok(parsed),

@@ -135,7 +135,7 @@ fn the_number_of_guests_without_a_key_is_limited() {
     assert!(error.contains("at most 4000 guests without a key"), "{error}");
 }
 
-/// Earlier releases opened all these files. Only their size is limited.
+/// Users may have stored such files. Only their size is limited.
 #[test]
 fn a_file_can_be_full_of_any_values_texts_and_comments() {
     for (start, repeated, end) in [
@@ -247,7 +247,7 @@ access: {{ann: {{key: zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq4
     }
 }
 
-/// Earlier releases accepted these values, so stored layouts keep them.
+/// A stored layout must open whole.
 #[test]
 fn doubtful_values_are_errors_only_in_new_layouts() {
     let text = "cluster: a\npools:\n  p: {handler: {connect: 'http://localhost:80'}, grace: 5M}\n";

@@ -29,10 +29,8 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
     PROXY_HEADERS.iter().any(|header| first.starts_with(*header))
 }
 
-/// Listeners up to 0.4.0 reject the `trace` option, so clients send it as a label with this prefix and override the
-/// label on the next line.
-/// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in
-/// this way.
+/// Clients may send the `trace` option as a label with this prefix, and override the label on the next line. Users have
+/// built such clients for Python and .NET into their programs, so this form does not expire.
 const TRACE_AS_LABEL: &str = "label=\ttrace=";
 
 /// The only option of a connection that [announces a stop](stops). It begins no Hit.

@@ -160,7 +160,7 @@ impl SocketFile {
     /// Touches the file through its descriptor, so never another one that has taken its path. A missing file is not
     /// recreated, because people remove a socket in order to replace its server.
     ///
-    /// The modification time stays. Needed by: scripts that restart a server if its code is newer than its socket.
+    /// The modification time stays, because scripts restart a server if its code is newer than its socket.
     fn touch_if_old(&self, now: u64) {
         let accessed_at = self.link().metadata().map(|file| file.atime());
         if accessed_at.is_ok_and(|at| now.cast_signed().abs_diff(at) > TOUCH_AFTER.as_secs()) {

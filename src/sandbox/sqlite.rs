@@ -23,7 +23,6 @@ const NUMBER_MIN: RawFd = 30;
 ///
 /// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see.
 /// Python pools handle that case themselves, in `_serve/template.py`.
-/// Needed by: preloaded servers of 0.9.0 and earlier that set their own `TMPDIR`.
 pub(super) fn may_redirect(allowed: &Allowed) -> bool {
     let is_passed_on = allowed.env.iter().any(|name| name == VARIABLE) && std::env::var_os(VARIABLE).is_some();
     !is_passed_on && allowed.write.is_empty()

@@ -92,7 +92,8 @@ struct Stops {
 
 /// A request that is still being uploaded. The slot enforces its deadline until the reply; after a failure, [`Caller`]
 /// does.
-/// Needed by: the clients for Java and .NET, which send the rest after a successful reply, however long that takes.
+/// After a successful reply there is no deadline, because the clients for Java and .NET still send the rest, however
+/// long that takes.
 #[derive(Clone, Copy, Debug)]
 struct Upload {
     seq: u64,
@@ -498,8 +499,7 @@ impl Caller {
         text
     }
 
-    /// Echoes an `S` frame to the client once the slot has accepted the stop. Listeners and slots of older releases
-    /// ignore this frame.
+    /// Echoes an `S` frame to the client once the slot has accepted the stop.
     fn confirm_stop(&mut self, session: &Session) {
         if let Some(work) = session.work().filter(|work| work.state == WorkState::Killing)
             && self.framing == SocketFraming::Zhit

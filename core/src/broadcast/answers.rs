@@ -19,12 +19,12 @@ use crate::protocol::{Moment, Status};
 /// The answer to broadcasts that the worker will not start because it is exiting.
 const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 
-/// How a private pool answers other hosts. Only brokers of release 0.2.0 forward their broadcasts to it. Needed by:
-/// workers below a broker of 0.2.0.
+/// How a private pool answers other hosts. Its broker forwards none of their broadcasts, but the worker does not rely
+/// on that.
 const PRIVATE: &str = "this pool serves only its own host";
 
-/// The note for a broadcast that timed out before it could start. This sentence is part of the wire format, so never
-/// reword it. Needed by: issuers, including this release, which compare the note with it to choose their exit code.
+/// The note for a broadcast that timed out before it could start. Issuers compare the note with this sentence to choose
+/// their exit code, so never reword it.
 pub(super) const EXPIRED: &str = "the timeout passed before the command could start";
 
 /// How much a worker remembers about finished broadcasts. The simulator uses smaller values.

@@ -18,7 +18,7 @@ pub(super) struct Broadcasts(BTreeMap<(WorkerInstance, BroadcastId), SeenBroadca
 struct SeenBroadcast {
     received_at: Moment,
     reported_at: Moment,
-    /// `None` if the worker runs release 0.8.0 or older.
+    /// Whether it is queued behind another broadcast, or `None` if the worker's report did not say.
     waits: Option<bool>,
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Clusters {
 }
 
 impl Clusters {
-    /// Whether a sender belongs to another cluster. Releases up to 0.9.0 send no name.
+    /// Whether a sender belongs to another cluster. A sender that names none, such as a process of this host, does not.
     pub(super) fn is_other(&self, cluster: &str) -> bool {
         !cluster.is_empty() && !self.own.is_empty() && cluster != self.own
     }

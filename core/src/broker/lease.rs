@@ -237,7 +237,7 @@ impl Lease {
     pub(super) fn may_accept_after(&self, declined: &Declined) -> bool {
         match declined.reminders {
             Some(answered) => answered != self.tenure.reminders && !is_planted(Bug::MovesBeforeReminder),
-            // The slot is leaving, or too old to say which OPEN it declines. Needed by: workers up to 0.12.0.
+            // The slot is leaving, so it accepts no reminder either.
             None => false,
         }
     }

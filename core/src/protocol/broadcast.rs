@@ -81,7 +81,7 @@ pub struct ListedWorker {
     /// Always set. Needed by: 0.17.0, which otherwise refuses to cancel a broadcast on this worker.
     #[cbor(n(4), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub can_cancel: bool,
-    /// Set if the process has registered anew. Always `None` if it or its broker runs release 0.12.0 or older.
+    /// Set if the process has registered anew.
     #[n(5)]
     pub reentry: Option<Reentry>,
 }
@@ -105,8 +105,7 @@ pub struct Ask {
     pub start_before: Option<u64>,
     /// Asks for the output while the request runs.
     pub pull: Option<Pull>,
-    /// Whether the request calls a method, so that a worker must not give it to a command. Releases up to 0.15.0 drop
-    /// this field.
+    /// Whether the request calls a method, so that a worker must not give it to a command.
     pub is_call: bool,
     /// The request.
     pub body: Bytes,
@@ -213,18 +212,17 @@ pub struct Answer {
     /// A human-readable reason for the failure, or a warning if the request succeeded.
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
-    /// The server processes that have not succeeded, or `None` if unknown. Release 0.4.0 names them only in `note`.
-    /// Needed by: issuers that ask a worker of 0.4.0 or older.
+    /// The server processes that have not succeeded, or `None` if the answer does not come from a handler, as with a
+    /// refusal or the statistics.
     #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
     pub failed_servers: Option<Vec<FailedServer>>,
     /// How many servers were asleep and missed the broadcast, or `None` if the worker has no `--min-processes`.
     #[n(7)]
     pub asleep: Option<u32>,
-    /// The broadcast's progress, included in reports that have no status. Releases up to 0.8.0 send `None`.
+    /// The broadcast's progress, included in reports that have no status.
     #[n(8)]
     pub standing: Option<Standing>,
-    /// Set if the body is streamed output. Such messages carry no status, so if an older broker drops this field, the
-    /// receiver ignores the body.
+    /// Set if the body is streamed output. Such messages carry no status.
     #[n(9)]
     pub part: Option<Part>,
     /// Whether this message reports the outcome of [`Cancel`] rather than the outcome of the request.
@@ -236,8 +234,7 @@ pub struct Answer {
     /// Whether the worker sent statistics instead of running the request.
     #[cbor(n(12), skip_if = "fields::is_default")]
     pub is_without_command: bool,
-    /// Whether the reply is a command's output, which the issuer must not read as the answers of servers. Releases up
-    /// to 0.15.0 drop this field.
+    /// Whether the reply is a command's output, which the issuer must not read as the answers of servers.
     #[cbor(n(13), skip_if = "fields::is_default")]
     pub is_from_command: bool,
     /// The reply.

@@ -404,7 +404,7 @@ wire_enum! {
         /// The client cancels the request whose reply is identified by `ack`. The Hit continues.
         CancelRequest = 4,
         /// Like `CancelRequest`, but the slot also kills the server unless the request ends soon. The slot answers with
-        /// WORKING. Releases up to 0.7.0 drop this message.
+        /// WORKING.
         StopRequest = 5,
     }
 }

@@ -142,7 +142,7 @@ pub struct Open {
     /// clears this flag if the client is not an operator.
     #[cbor(n(28), skip_if = "fields::is_default")]
     pub is_pinned: bool,
-    /// The cluster in the client's layout, if the broker is on another host; empty up to release 0.9.0.
+    /// The cluster in the client's layout, if the broker is on another host, and otherwise empty.
     #[cbor(
         n(29),
         skip_if = "fields::is_default",
@@ -150,12 +150,11 @@ pub struct Open {
     )]
     pub cluster: String,
     /// How many more milliseconds the client can spare for a healthy slot: the rest of its `--wait`, less the time that
-    /// it needs to get a failing one (rule Q6). `u32::MAX` if it has no limit, and `None` up to release 0.11.0. Unlike
-    /// a total, this stays true when the broker resets a guest's `waited_ms`.
+    /// it needs to get a failing one (rule Q6). `u32::MAX` if it has no limit. Every client sets it. Unlike a total,
+    /// this stays true when the broker resets a guest's `waited_ms`.
     #[n(30)]
     pub spare_ms: Option<u32>,
     /// An earlier OPEN with this attach number may have been given a slot, so this one must not get another (rule E1).
-    /// Clients up to 0.12.0 never set this.
     #[cbor(n(31), skip_if = "fields::is_default")]
     pub is_repeat: bool,
     /// Set by the broker: how many times it has asked the slot again, because this lease was unanswered (rule E5).
@@ -290,7 +289,7 @@ pub struct Placement {
     #[n(9)]
     pub records: Option<Records>,
     /// To a queued client: whether servers are waking on this host, or will if the queue needs them (rule Q7). Unlike
-    /// `is_waking`, this is also set beside a running server. `None` from brokers up to 0.14.0.
+    /// `is_waking`, this is also set beside a running server. `None` if the client is not queued.
     #[n(10)]
     pub wakes_servers: Option<bool>,
 }
@@ -430,8 +429,7 @@ pub struct Declined {
     /// The Hit that the slot is serving instead.
     #[n(1)]
     pub serving: Option<HitKey>,
-    /// [`Open::reminders`] of the OPEN that this message answers. `None` if the slot will never accept a lease again,
-    /// and always up to release 0.12.0.
+    /// [`Open::reminders`] of the OPEN that this message answers. `None` if the slot will never accept a lease again.
     #[n(2)]
     pub reminders: Option<u32>,
 }
@@ -470,8 +468,7 @@ impl DeclineReason {
 
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
 ///
-/// From a slot to a listener: the Hit ended cleanly. Slots of release 0.4.0 also send it with a key that names no Hit.
-/// Needed by: listeners beside a worker of 0.4.0.
+/// From a slot to a listener: the Hit ended cleanly.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Released {
     /// Key of the Hit.

@@ -215,8 +215,8 @@ pub const LISTENERS_MAX: usize = 4096;
 /// verdict.
 pub const PONG_LISTENERS_MAX: usize = 32;
 
-/// How many reload orders fit into `LayoutState::reloads`. Do not raise it. Needed by: brokers of 0.12.0 or older,
-/// which reject a heartbeat with a longer list.
+/// How many reload orders fit into `LayoutState::reloads`. This is part of the wire format: do not raise it, because
+/// brokers reject a heartbeat with a longer list.
 pub const RELOADS_KEPT: usize = 8;
 
 /// How many reload orders a process remembers, so that it applies none twice. This is far more than can overlap in

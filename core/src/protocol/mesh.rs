@@ -38,7 +38,7 @@ pub struct Greeting {
     /// Whether the sender is unable to connect to the receiver, which opened this connection.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub cannot_connect: bool,
-    /// Name of the broker's cluster; empty up to release 0.9.0.
+    /// Name of the broker's cluster.
     #[cbor(
         n(7),
         skip_if = "fields::is_default",
@@ -132,7 +132,7 @@ pub struct Relay {
     /// Why the message was not delivered; empty if it was.
     #[cbor(n(3), with = "fields::note")]
     pub note: String,
-    /// In a question: the cluster in the sender's layout; empty up to release 0.9.0.
+    /// In a question: the cluster in the sender's layout.
     #[cbor(
         n(4),
         skip_if = "fields::is_default",

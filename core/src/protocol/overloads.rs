@@ -1,7 +1,7 @@
 //! Maps the messages that share a command number to their encodings. No other module knows how they differ on the wire.
 //!
-//! Each of them was added as a special case of an existing command, so that older brokers would accept and relay it.
-//! Needed by: every release so far, including this one.
+//! Each of them is a special case of another command. That is the wire format: a number of its own would take one
+//! release to learn, one to send and a third to delete the old form, and users would gain nothing.
 //!
 //! If a peer combines the marks of several meanings, the first match in the `read_` function wins, and fields without a
 //! use in that meaning are dropped like unknown ones. Permissions belong to the command, so no combination gains any.
@@ -19,10 +19,10 @@ use super::message::{
     Probe, Pull, PullOutput, Roll, Roster, TurnedAway, Unfinished, Watch, Withdraw,
 };
 
-/// The nonce that turns PING into [`Watch`]. Brokers up to 0.5.0 answer with their usual PONG.
+/// The nonce that turns PING into [`Watch`].
 const WATCH_NONCE: u64 = u64::from_be_bytes(*b"watching");
 
-/// The nonce that turns PING into [`ListHosts`]. Brokers up to 0.6.0 answer with their usual PONG.
+/// The nonce that turns PING into [`ListHosts`].
 const LIST_HOSTS_NONCE: u64 = u64::from_be_bytes(*b"allhosts");
 
 /// The ROLL that stands for [`ListBroadcasts`].
@@ -31,8 +31,7 @@ const LIST_BROADCASTS: Roll = Roll {
     pool: None,
 };
 
-/// The `reply_max` of an unlimited stream. Brokers of 0.9.0 would drop a new field, but pass this value on. Older
-/// workers reduce it to their own limit.
+/// The `reply_max` of an unlimited stream.
 const UNLIMITED: u32 = u32::MAX;
 
 /// A message that shares its command number with others.
@@ -348,7 +347,7 @@ impl Overload for Cancel {
             id: self.id,
             path: self.path.clone(),
             members: self.members.clone(),
-            // Nothing must run if an older release drops `cancels`.
+            // On the wire, a cancellation is a special case of a confirmation, which runs nothing.
             is_confirmation: true,
             cancels: true,
             ..AskFields::default()

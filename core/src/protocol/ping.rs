@@ -64,14 +64,14 @@ pub struct Pong {
     /// The workers, sorted by id.
     #[cbor(n(9), decode_with = "fields::list::<PONG_WORKERS_MAX, _, _>")]
     pub workers: Vec<PongWorker>,
-    /// Totals for the clients that asked this broker for a slot, sorted by pool. Older releases send none.
+    /// Totals for the clients that asked this broker for a slot, sorted by pool.
     #[cbor(
         n(10),
         skip_if = "fields::is_default",
         decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
     )]
     pub pools: Vec<PoolTotals>,
-    /// The number of clients in `queued` for each pool. Empty from releases up to 0.5.0.
+    /// The number of clients in `queued` for each pool.
     #[cbor(
         n(11),
         skip_if = "fields::is_default",
@@ -85,7 +85,7 @@ pub struct Pong {
         decode_with = "fields::names::<PONG_HOSTS_MAX, _>"
     )]
     pub hosts: Vec<String>,
-    /// Drains and layouts; `None` up to release 0.7.0, whose brokers know neither MANAGE nor LISTENS.
+    /// Drains, layouts and listeners. Every broker sends them.
     #[n(13)]
     pub state: Option<Box<HostState>>,
     /// Whether it is worth asking for the unfinished broadcasts. They are not listed here, because every guest may
@@ -177,10 +177,10 @@ pub struct PongWorker {
     /// A human-readable description of a problem with the worker's server, or empty if there is none.
     #[cbor(n(12), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// What the worker's slots have done since it started, or `None` from older releases, which keep no totals.
+    /// What the worker's slots have done since it started, or `None` until its control thread has registered.
     #[n(13)]
     pub work: Option<Work>,
-    /// The worker's server processes. Empty if the worker runs an older release.
+    /// The worker's server processes.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub processes: Processes,
     /// Whether its host is drained, and its pool is not private. It then gets new Hits only from `zhit client --on`.
@@ -213,8 +213,7 @@ pub struct Work {
     #[n(5)]
     pub micros: u64,
     /// A histogram of request durations. Each bucket counts those above the previous bound in [`REQUEST_MICROS`] and up
-    /// to its own; the last is for longer requests. Workers of release 0.2.0 miss the times of many requests over lent
-    /// connections.
+    /// to its own; the last is for longer requests.
     #[cbor(n(6), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub times: Vec<u64>,
     /// Number of Hits that were lost, because their server or handler ended or hung.
@@ -236,7 +235,7 @@ pub struct Work {
     /// The highest peak memory of its servers and handlers, in bytes. 0 if unknown, or without `--kill-memory`.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub peak_memory: u64,
-    /// `None` if the latest request succeeded, and up to release 0.10.0.
+    /// `None` if the latest request succeeded.
     #[n(12)]
     pub failures: Option<Failures>,
 }

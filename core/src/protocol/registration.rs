@@ -67,7 +67,7 @@ pub struct Register {
     /// Whether the pool is hidden from other hosts, so that only local processes may use it.
     #[cbor(n(16), skip_if = "fields::is_default")]
     pub is_private: bool,
-    /// From a control thread: the state of the worker's layout, or `None` if the worker runs an older release.
+    /// From a control thread: the state of the worker's layout.
     #[n(17)]
     pub layout: Option<Box<LayoutState>>,
     /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
@@ -76,10 +76,10 @@ pub struct Register {
     /// Always set by a control thread. Needed by: 0.17.0, which otherwise refuses to cancel the worker's broadcasts.
     #[cbor(n(19), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub can_cancel: bool,
-    /// From a slot: what its next Hit would find. Always the default up to release 0.10.0.
+    /// From a slot: what its next Hit would find.
     #[cbor(n(20), skip_if = "fields::is_default")]
     pub readiness: Readiness,
-    /// `None` for the first entry of a process, and up to release 0.12.0.
+    /// `None` for the first entry of a process.
     #[n(21)]
     pub reentry: Option<Reentry>,
 }
@@ -131,8 +131,7 @@ pub struct Processes {
     /// How many of `--processes` have not worked since the worker started.
     #[n(1)]
     pub unstarted: u32,
-    /// What has happened to the processes since the worker started, or `None` from older releases, which keep no
-    /// totals.
+    /// What has happened to the processes since the worker started.
     #[n(2)]
     pub history: Option<Box<ServerHistory>>,
     /// How many slots receive no Hits because the server at an address is still running an abandoned one. They count as
@@ -161,7 +160,7 @@ pub struct Processes {
     /// Whether every slot is [stuck](Self::stuck), and each of these Hits has outlasted its grace period.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub is_frozen: bool,
-    /// The exit code, 126 or 127, if that is why the worker steps back. Always `None` up to release 0.12.0.
+    /// The exit code, 126 or 127, if that is why the worker steps back.
     #[n(11)]
     pub cannot_run_code: Option<u8>,
 }
@@ -271,8 +270,7 @@ pub struct ServerProcess {
     /// Its resident memory, together with the processes that it has started.
     #[n(5)]
     pub memory_bytes: u64,
-    /// Which release it runs. The worker's first is 1, and each reload or edit adds one. 0 if the worker or broker is
-    /// too old to tell.
+    /// Which release it runs. The worker's first is 1, and each reload or edit adds one.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub release: u32,
 }
@@ -400,8 +398,7 @@ pub struct Registered {
     /// Whether the host is drained. The slots then make no offers (rule Q5).
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_drained: bool,
-    /// To a control thread: how many wakes brokers have ordered since the worker started. Brokers up to release 0.7.0
-    /// send `None`.
+    /// To a control thread: how many wakes brokers have ordered since the worker started. A slot gets `None`.
     #[n(8)]
     pub wakes: Option<u32>,
 }

@@ -926,7 +926,7 @@ fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
     }
 }
 
-/// A broker of release 0.2.0 does not know private pools.
+/// The slot does not rely on its broker to keep them out.
 #[test]
 fn a_private_slot_ends_the_hits_of_other_hosts_and_guests_before_they_begin() {
     for (host, owner, is_served) in [("", "", true), ("beta", "", false), ("", "web", false)] {

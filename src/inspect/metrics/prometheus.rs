@@ -159,7 +159,7 @@ fn workers(text: &mut MetricsText, workers: &[PongWorker]) {
     for worker in workers {
         text.sample("zhit_slots_hung", &labels(worker).each_ref().map(as_str), worker.hung);
     }
-    // Older workers report no totals.
+    // A worker has no totals until its control thread has registered.
     let counting = || {
         workers
             .iter()

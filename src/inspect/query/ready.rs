@@ -43,7 +43,7 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inq
     let ends_at = clock::now() + patience;
     let mut last = None;
     let mut latest = LatestAnswers::default();
-    // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
+    // A script may start a worker on a machine outside the cluster, and wait for that one.
     let prefers_own = options.pool.is_none() && options.workers.is_none();
     let mut has_other = false;
     let mut noted = BTreeSet::new();

@@ -142,7 +142,7 @@ fn setback(worker: &PongWorker) -> Option<String> {
     ))
 }
 
-/// A host's listeners; none if its broker is too old to list them.
+/// A host's listeners.
 pub(crate) fn listeners(pong: &Pong) -> impl Iterator<Item = &PongListener> {
     pong.state.iter().flat_map(|state| &state.listeners)
 }

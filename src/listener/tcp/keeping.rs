@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::Bytes;
 use zhit_core::frame::{HEAD_BYTES, OPTIONS};
 
-/// A client that wants to keep its connection begins its first `H` frame with this line. Older listeners reject unknown
-/// options, but take this one for a label, which the client overrides on the next line.
+/// A client that wants to keep its connection begins its first `H` frame with this line. It has the form of a label,
+/// which the client overrides on the next line.
 const WISH: &[u8] = b"label=\tkeep\n";
 
 /// The header of the answer to the wish: `A`, with an IPv6 address and a port.

@@ -216,7 +216,7 @@ impl WorkerFile {
     }
 
     /// Claims the job of logging this dead worker's Hits, and returns whether the caller was the first to claim it.
-    /// Older releases do not log such Hits.
+    /// Nobody can claim a file whose header is too short.
     pub fn may_log_hits(&self) -> bool {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
     }
@@ -226,7 +226,7 @@ impl WorkerFile {
         self.0.header().store_text(PROGRAM, PROGRAM_WORDS, name);
     }
 
-    /// What the worker runs; `None` if that is unknown, as with release 0.11.0 and older.
+    /// What the worker runs; `None` if that is unknown.
     pub(in crate::runtime) fn program(&self) -> Option<String> {
         Some(self.0.header().text(PROGRAM, PROGRAM_WORDS)).filter(|name| !name.is_empty())
     }

@@ -217,7 +217,7 @@ fn a_prompt_answer_has_no_report_before_it() {
     assert_eq!(actions(&mut out), ["answer 1 ok", "answer 2 ok"]);
 }
 
-/// A broker of release 0.2.0 does not know private pools.
+/// The worker does not rely on its broker to keep other hosts out.
 #[test]
 fn a_private_worker_runs_only_the_broadcasts_of_its_host() {
     let (mut broadcasts, mut out) = (Broadcasts::new(ME, INTERVAL, false).private(true), Vec::new());

@@ -21,9 +21,7 @@ impl Coordinator {
     }
 
     /// Handles a reader that has closed its pipe. From now on, the size limit for replies applies to the stream (rule
-    /// B9).
-    /// Needed by: scripts for 0.9.0 that pipe an endless command into `head` or `grep -m`, and rely on that limit to
-    /// stop it.
+    /// B9). That limit stops an endless command whose output is piped into `head` or `grep -m`.
     pub fn on_output_closed(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.config.mode != Mode::Stream || self.is_output_closed {
             return;

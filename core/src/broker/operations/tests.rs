@@ -329,7 +329,7 @@ fn overlapping_reloads_are_accepted_once_and_each_learns_its_result() {
     let mut state = LayoutState::default();
     assert!((0..count).all(|id| state.accept(id)));
     assert!((0..count).all(|id| !state.accept(id)));
-    assert_eq!(state.reloads.len(), 8, "a broker of 0.12.0 rejects a longer list");
+    assert_eq!(state.reloads.len(), 8, "a broker rejects a longer list");
 
     let mut broker = Broker::new();
     broker.machine.set_layout_state(state.clone());

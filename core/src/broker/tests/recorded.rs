@@ -1,8 +1,8 @@
-//! Replays the messages that share a command number, and compares their effects with those in release 0.10.0.
+//! Replays the messages that share a command number, and compares their effects with a record of the wire format.
 //!
-//! Each paragraph of `release-0.10.0.txt` has a name, the message's bytes, and what that release did with them for each
-//! kind of sender. No release sends the messages named `odd`, but an untrusted peer could. The file is a record, so
-//! never regenerate it.
+//! Each paragraph of `recorded.txt` has a name, the message's bytes, and what a broker must do with them for each kind
+//! of sender. No release sends the messages named `odd`, but an untrusted peer could. The file is a record, so never
+//! regenerate it.
 
 use std::fmt::Write;
 
@@ -14,7 +14,7 @@ use crate::broker::testing::INTERVAL;
 use crate::permissions::{AccessRole, Principal};
 use crate::protocol::head::Encoded;
 
-const RECORD: &str = include_str!("release-0.10.0.txt");
+const RECORD: &str = include_str!("recorded.txt");
 const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(1));
 
 struct Case {

@@ -321,9 +321,8 @@ impl Hit {
     }
 
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
-    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin arrive only this
+    /// [`Peer::SAME_THREAD`]. After an offer, there was no OPEN from the client, so label and origin arrive only this
     /// way.
-    /// Needed by: today's listeners, after each offer.
     pub fn on_client_passed(&mut self, client: PassedClient<'_>) {
         self.lease.waited_ms = self.lease.waited_ms.max(client.waited_ms);
         client.origin.clone_into(&mut self.lease.origin);

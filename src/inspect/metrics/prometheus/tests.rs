@@ -99,7 +99,7 @@ fn each_metric_has_its_help_before_all_its_samples() {
     );
     assert!(
         !text.contains("zhit_hosts_unreachable"),
-        "this broker is too old to count them"
+        "this broker did not count them"
     );
     let mut family = "";
     for line in text.lines() {

@@ -32,8 +32,8 @@ impl Coprocess {
             let note = format!("the deadline of {limit} passed before the whole request arrived");
             return self.reply(now, (Status::Deadline, note));
         }
-        // Needed by: pipelines such as `tee copy | zhit client`. Even a request that is already too long is read to its
-        // end, because an early refusal would kill the commands that feed it.
+        // Even a request that is already too long is read to its end, because an early refusal would kill the commands
+        // that feed it, as in `tee copy | zhit client`.
         if !request.is_complete {
             return;
         }

@@ -35,7 +35,7 @@ fn a_hit_moves_only_once_the_last_reminder_is_declined() {
 }
 
 #[test]
-fn a_slot_of_an_older_release_cannot_take_back_a_lease_that_is_in_use() {
+fn a_slot_that_has_declined_cannot_take_back_a_lease_that_is_in_use() {
     let uses: [Event; 2] = [
         |bench| bench.route("client", Command::Data, 1),
         |bench| {

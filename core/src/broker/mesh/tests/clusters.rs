@@ -3,7 +3,7 @@
 use super::*;
 use crate::protocol::message::Open;
 
-/// Three hosts, whose layouts name these clusters. An empty name stands for release 0.9.0.
+/// Three hosts, whose layouts name these clusters. A host with an empty name sends none.
 fn bench_of(clusters: [&str; 3]) -> Bench {
     let mut bench = Bench::new();
     for (at, cluster) in clusters.into_iter().enumerate() {
