@@ -72,7 +72,7 @@ fn each_missing_rule_is_noticed() {
     }
     for (bug, promise) in [
         (Bug::NeverStepsBack, failing::STEPS_BACK),
-        (Bug::EndlessHold, failing::STAYS_IN_USE),
+        (Bug::EndlessWaitForHealthy, failing::STAYS_IN_USE),
     ] {
         plant(Some(bug));
         let breaks = |seed| world::run_failing(seed, false).is_err_and(|broken| broken.invariant == promise);

@@ -10,10 +10,10 @@
 //! | [`recovery`](super::recovery) | may belong to a slot that has not registered yet |
 //!
 //! `opening.rs` leases slots, `waiting.rs` decides who is next, `routing.rs` forwards the messages of open Hits, and
-//! `slots.rs` learns from slots and workers. `waking.rs` wakes sleeping servers, and `holds.rs` ends the wait for a
-//! healthy worker.
+//! `slots.rs` learns from slots and workers. `waking.rs` wakes sleeping servers, and `healthy_waits.rs` ends the wait
+//! for a healthy worker.
 
-mod holds;
+mod healthy_waits;
 mod invariants;
 mod opening;
 mod routing;
@@ -53,7 +53,7 @@ pub(super) struct Leasing {
     /// When each pool's queue will have waited long enough to wake a server.
     wake_at: BTreeMap<String, Moment>,
     /// For each pool, when to check whether its queued clients may take the slots of failing workers (rule Q6).
-    hold_check_at: BTreeMap<String, Moment>,
+    healthy_wait_check_at: BTreeMap<String, Moment>,
     is_stopping: bool,
 }
 
@@ -212,7 +212,7 @@ impl Leasing {
         match serving {
             Some(other) => shared.registry.occupy(lease.slot(), other),
             None if shared.registry.hit_of(lease.slot()) == Some(hit) => {
-                self.release(shared, lease.slot(), lease.listener());
+                self.free_slot(shared, lease.slot(), lease.listener());
             }
             None => {}
         }
@@ -223,16 +223,16 @@ impl Leasing {
     }
 
     /// Marks the slot as idle if it served this Hit.
-    fn free_slot(&mut self, shared: &mut Shared, slot: SlotKey, hit: HitKey) {
+    fn free_slot_of(&mut self, shared: &mut Shared, slot: SlotKey, hit: HitKey) {
         if shared.registry.hit_of(slot) == Some(hit) {
-            self.release(shared, slot, 0);
+            self.free_slot(shared, slot, 0);
         }
     }
 
     /// Marks a slot as idle and looks for its next client. If there is none, the slot offers itself to `listener`,
     /// unless that is 0.
-    fn release(&mut self, shared: &mut Shared, slot: SlotKey, listener: u64) {
-        if let Some(pool) = shared.registry.release(slot) {
+    fn free_slot(&mut self, shared: &mut Shared, slot: SlotKey, listener: u64) {
+        if let Some(pool) = shared.registry.free_slot(slot) {
             self.on_capacity(shared, &pool, listener);
         }
     }

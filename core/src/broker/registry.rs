@@ -648,7 +648,7 @@ impl Registry {
     }
 
     /// Marks a slot as idle. Returns its pool.
-    pub(super) fn release(&mut self, key: SlotKey) -> Option<String> {
+    pub(super) fn free_slot(&mut self, key: SlotKey) -> Option<String> {
         self.set_hit_and(key, None, |slot, idle| {
             if !std::mem::replace(&mut slot.is_in_idle_list, true) {
                 idle.push_back(key.1);

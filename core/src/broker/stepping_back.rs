@@ -1,10 +1,11 @@
 //! Keeps Hits away from failing workers while a healthy slot is free, or may be soon (rule Q6).
 //!
-//! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a
-//! client in the queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
+//! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So a client *waits for
+//! a healthy worker* in the queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the
+//! failing one.
 //!
-//! A hold lasts an interval even if NEWS reports no idle slot, because with `--max-hits` a free slot is often between
-//! two servers.
+//! That wait lasts an interval even if NEWS reports no idle slot, because with `--max-hits` a free slot is often
+//! between two servers.
 
 use std::time::Duration;
 
@@ -25,16 +26,16 @@ enum HealthyCapacity {
     Asleep,
 }
 
-/// Which clients may not use the slots of failing workers. The default holds nobody, and `--on` is always exempt.
+/// Which clients may not use the slots of failing workers. By default all may, and `--on` is always exempt.
 ///
-/// | healthy workers | held | for |
+/// | healthy workers | who waits | for |
 /// |---|---|---|
 /// | asleep on this host | all clients | as long as a server can wake |
 /// | starting on this host | all clients | an interval |
 /// | on another host | clients that can move | an interval |
 /// | busy on this host | clients whose wait is heeded | an interval |
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Hold {
+pub(super) struct WaitForHealthy {
     interval: Duration,
     here: HealthyCapacity,
     is_healthy_elsewhere: bool,
@@ -42,13 +43,12 @@ pub(super) struct Hold {
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
     heeds_waits: bool,
     /// Set beside a worker whose program exits with 126 or 127, or whose disk is full, if a healthy worker is known.
-    /// The same clients are held, but never for less than the interval, because their requests would almost certainly
-    /// fail.
+    /// The same clients wait, but never for less than the interval, because their requests would almost certainly fail.
     is_beside_broken: bool,
 }
 
-impl Hold {
-    /// Whether a client on another host is still held after waiting this long.
+impl WaitForHealthy {
+    /// Whether a client on another host must go on waiting after this long.
     pub(super) fn outlasts(self, waited: Duration) -> bool {
         self.lasts(true, waited)
     }
@@ -56,7 +56,7 @@ impl Hold {
     /// `is_urgent` is set if the client's wait is about to end.
     pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
         let may_end_early = self.here != HealthyCapacity::Asleep && !self.is_beside_broken;
-        let settles = self.heeds_waits && is_urgent && may_end_early && !is_planted(Bug::HoldOutlastsWait);
+        let settles = self.heeds_waits && is_urgent && may_end_early && !is_planted(Bug::WaitForHealthyOutlastsClient);
         !open.is_pinned && !settles && self.lasts(open.moves, waited)
     }
 
@@ -68,14 +68,14 @@ impl Hold {
             HealthyCapacity::Asleep => return true,
         };
         let has_hope = has_hope_here || (moves && self.is_healthy_elsewhere);
-        has_hope && (waited < self.interval || is_planted(Bug::EndlessHold))
+        has_hope && (waited < self.interval || is_planted(Bug::EndlessWaitForHealthy))
     }
 }
 
 impl Shared {
-    pub(super) fn hold(&self, pool: &str) -> Hold {
+    pub(super) fn wait_for_healthy(&self, pool: &str) -> WaitForHealthy {
         if !self.registry.has_failing(pool) {
-            return Hold::default();
+            return WaitForHealthy::default();
         }
         let here = if self.has_healthy_sleeper(pool) {
             HealthyCapacity::Asleep
@@ -88,7 +88,7 @@ impl Shared {
         };
         // A new broker only assumes a healthy worker elsewhere. That must not hide the real error from a short wait.
         let knows_healthy = here != HealthyCapacity::Absent || self.other_hosts.have_healthy(pool);
-        Hold {
+        WaitForHealthy {
             interval: self.config.interval,
             here,
             is_healthy_elsewhere: self.is_new() || self.other_hosts.have_healthy(pool),
@@ -99,7 +99,7 @@ impl Shared {
 
     /// Explains why a queued client does not get the slots of a broken worker. Empty if the pool has none.
     pub(super) fn describe_broken(&self, pool: &str) -> String {
-        if !self.hold(pool).is_beside_broken {
+        if !self.wait_for_healthy(pool).is_beside_broken {
             return String::new();
         }
         let Some(broken) = self.registry.broken_worker(pool) else {
@@ -116,7 +116,7 @@ impl Shared {
     }
 
     /// Whether a failing worker, on any host, may have a slot that this pool's queue does not get yet.
-    pub(super) fn may_hold(&self, pool: &str) -> bool {
+    pub(super) fn may_wait_for_healthy(&self, pool: &str) -> bool {
         self.registry.has_failing(pool) || self.other_hosts.failing(pool).next().is_some()
     }
 
@@ -142,7 +142,7 @@ impl Shared {
             let waited = Duration::from_millis(if open.was_queued { open.waited_ms.into() } else { 0 });
             // However late it is, a client first tries the hosts that have idle slots.
             let is_urgent = open.spare_ms == Some(0) && (open.was_queued || open.queue);
-            if slot.is_some() || self.hold(&open.pool).applies_to(open, waited, is_urgent) {
+            if slot.is_some() || self.wait_for_healthy(&open.pool).applies_to(open, waited, is_urgent) {
                 return slot;
             }
         }

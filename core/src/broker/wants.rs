@@ -61,7 +61,7 @@ impl Wants {
         if want.waits
             && !want.wakes_enough
             && !shared
-                .hold(&want.pool)
+                .wait_for_healthy(&want.pool)
                 .outlasts(Duration::from_millis(want.waited_ms.into()))
         {
             *overdue = Some(from);

@@ -56,15 +56,16 @@ pub enum Bug {
     /// Q6: a failing worker gets Hits like any other.
     NeverStepsBack,
     /// Q6: a client never takes the slot of such a worker while another host is healthy, even if that host is full.
-    EndlessHold,
+    EndlessWaitForHealthy,
     /// Q6: a client gets a failing slot at once if the only healthy workers are on the same host, and busy.
     FeedsFailing,
-    /// Q6: a client is held even if its wait ends first.
-    HoldOutlastsWait,
-    /// Q6: a short wait ends a hold even beside a worker that lacks its program or disk space.
+    /// Q6: a client waits for a healthy worker even if its `--wait` ends first.
+    WaitForHealthyOutlastsClient,
+    /// Q6: a short `--wait` ends the wait for a healthy worker even beside a worker that lacks its program or disk
+    /// space.
     SettlesForBroken,
-    /// Q6: a guest's hold starts over whenever it repeats OPEN.
-    RestartedHold,
+    /// Q6: a guest's wait for a healthy worker starts over whenever it repeats OPEN.
+    RestartedWaitForHealthy,
     /// Q6: a client whose wait is about to end is not sent to a failing host.
     UnsentUrgent,
     /// Q6: such a client is sent there again each time it returns.

@@ -282,7 +282,7 @@ impl Leasing {
             Some(other) => shared.registry.occupy(slot, other),
             None if declined.reason == DeclineReason::NoProgram => {
                 shared.registry.set_without_program(slot.0);
-                shared.registry.release(slot);
+                shared.registry.free_slot(slot);
             }
             // The slot will register again if it can serve later.
             None => shared.registry.set_draining(slot),

@@ -65,7 +65,7 @@ impl Leasing {
                     let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
                     self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
                 }
-                self.free_slot(shared, slot, head.hit);
+                self.free_slot_of(shared, slot, head.hit);
             }
             self.confirm_end(shared, slot.0, from, head.hit);
         }

@@ -39,8 +39,8 @@ impl Leasing {
             (Some(_), _) => {}
             // The OPEN of this Hit may not have reached the slot yet.
             (None, Some(hit)) if self.leases.get(hit).is_some() => self.recheck_answered(shared, Some(hit)),
-            (None, Some(hit)) => self.free_slot(shared, slot, hit),
-            (None, None) => self.release(shared, slot, 0),
+            (None, Some(hit)) => self.free_slot_of(shared, slot, hit),
+            (None, None) => self.free_slot(shared, slot, 0),
         }
         self.resolve_slot(shared, slot, last);
     }
@@ -69,7 +69,7 @@ impl Leasing {
         }
         let old = self.leases.remove(hit);
         if let Some(old) = &old {
-            self.free_slot(shared, old.slot(), hit);
+            self.free_slot_of(shared, old.slot(), hit);
         }
         let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
         let ttl = ttl.max(shared.config.silence_max());

@@ -16,7 +16,7 @@ use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;
 mod declines;
-mod holds;
+mod healthy_waits;
 mod reconnections;
 mod waiting;
 mod waking;

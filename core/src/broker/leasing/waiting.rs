@@ -9,7 +9,7 @@ use crate::broker::ended_hits::Outcome;
 use crate::broker::other_hosts::WaitingClients;
 use crate::broker::queue::PendingOpen;
 use crate::broker::registry::{Among, SlotKey, SlotOccupancy};
-use crate::broker::stepping_back::Hold;
+use crate::broker::stepping_back::WaitForHealthy;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
@@ -156,8 +156,8 @@ impl Leasing {
             };
             shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
-        if shared.may_hold(pool) {
-            self.check_holds_soon(shared, pool.clone());
+        if shared.may_wait_for_healthy(pool) {
+            self.check_healthy_waits_soon(shared, pool.clone());
         }
     }
 
@@ -190,8 +190,8 @@ impl Leasing {
                 self.wants.invite(shared, pool);
             }
         }
-        if self.queue.has(pool) && shared.may_hold(pool) {
-            self.check_holds_soon(shared, pool.to_owned());
+        if self.queue.has(pool) && shared.may_wait_for_healthy(pool) {
+            self.check_healthy_waits_soon(shared, pool.to_owned());
         }
         self.confirm_delayed_ends(shared, pool);
         if !self.is_stopping {
@@ -222,8 +222,8 @@ impl Leasing {
                 return Some((slot?, self.queue.dequeue(pool)?));
             }
         }
-        let hold = shared.hold(pool);
-        let fits = |next: &PendingOpen| !shared.excludes(&next.open) && !is_held(&hold, shared.now, next);
+        let wait = shared.wait_for_healthy(pool);
+        let fits = |next: &PendingOpen| !shared.excludes(&next.open) && !must_wait(&wait, shared.now, next);
         let hit = self.queue.first_with(pool, fits)?.open.hit;
         Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
@@ -361,14 +361,14 @@ impl Leasing {
     }
 
     /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends
-    /// expired holds, and wakes any servers that are due.
+    /// expired waits for a healthy worker, and wakes any servers that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));
         for pool in pools {
             self.serve_queue(shared, &pool);
         }
-        self.check_holds(shared);
+        self.check_healthy_waits(shared);
         let due = self.wake_at.extract_if(.., |_, at| *at <= shared.now);
         for (pool, _) in due.collect::<Vec<_>>() {
             self.wake(shared, &pool);
@@ -377,7 +377,12 @@ impl Leasing {
 
     /// When to call [`end_waits`](Self::end_waits).
     pub(in crate::broker) fn next_deadline(&self) -> Option<Moment> {
-        let wake_at = self.wake_at.values().chain(self.hold_check_at.values()).min().copied();
+        let wake_at = self
+            .wake_at
+            .values()
+            .chain(self.healthy_wait_check_at.values())
+            .min()
+            .copied();
         earliest(
             earliest(self.permits.next_deadline(), self.wants.next_deadline()),
             wake_at,
@@ -386,11 +391,11 @@ impl Leasing {
 }
 
 /// Whether this client must keep waiting for a healthy worker instead of taking a failing worker's slot.
-fn is_held(hold: &Hold, now: Moment, client: &PendingOpen) -> bool {
+fn must_wait(wait: &WaitForHealthy, now: Moment, client: &PendingOpen) -> bool {
     let waited = if client.open.was_queued {
         client.queued_for(now)
     } else {
         Duration::ZERO
     };
-    hold.applies_to(&client.open, waited, client.is_urgent(now))
+    wait.applies_to(&client.open, waited, client.is_urgent(now))
 }

@@ -93,7 +93,7 @@ mod tests {
         registry.register(Moment::ZERO, peer("busy"), &register(1, 1));
         registry.register(Moment::ZERO, peer("idle"), &register(1, 2));
         registry.occupy((WORKER, 1), HitKey::from_bytes([1; 16]));
-        registry.release((WORKER, 2));
+        registry.free_slot((WORKER, 2));
         registry
     }
 

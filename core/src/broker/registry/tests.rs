@@ -10,7 +10,7 @@ fn a_removed_worker_leaves_no_entries() {
             ..register(1, 1)
         };
         registry.register(Moment::ZERO, peer("slot"), &register);
-        registry.release((register.member(), 1));
+        registry.free_slot((register.member(), 1));
         assert!(registry.remove_worker(register.member()));
     }
     assert!(registry.pools.is_empty() && registry.peers.is_empty());
@@ -23,7 +23,7 @@ fn pool(workers: u32) -> Registry {
         let register = register(number, 1);
         let heard_at = Moment::ZERO + Duration::from_secs(u64::from(number % 2) * 10);
         registry.register(heard_at, peer(&number.to_string()), &register);
-        registry.release((register.member(), 1));
+        registry.free_slot((register.member(), 1));
     }
     registry
 }
@@ -43,7 +43,7 @@ fn a_lease_costs_the_same_in_pools_of_all_sizes() {
         for _ in 0..10 {
             let slot = take(&mut registry).expect("an idle slot");
             registry.occupy(slot, key);
-            registry.release(slot);
+            registry.free_slot(slot);
         }
         CHANGES.get()
     };
@@ -63,12 +63,12 @@ fn a_worker_gets_hits_only_while_its_server_works() {
         };
         registry.register(Moment::ZERO, peer(&number.to_string()), &register);
         if number > 0 {
-            registry.release((register.member(), number));
+            registry.free_slot((register.member(), number));
         }
         let idle = registry.pools(Moment::ZERO, Duration::MAX)[POOL].idle;
         let slot = registry.take_idle(Moment::ZERO, POOL, Among::All, Duration::MAX);
         if let Some(slot) = slot {
-            registry.release(slot);
+            registry.free_slot(slot);
         }
         (
             idle,
@@ -131,7 +131,7 @@ fn ready_slots_come_first_and_resetting_ones_last() {
                 ..register(1, number)
             };
             registry.register(Moment::ZERO, peer(&number.to_string()), &register);
-            registry.release((register.member(), number));
+            registry.free_slot((register.member(), number));
         }
         all.map(|_| {
             let slot = registry.take_idle(Moment::ZERO, "default", Among::All, Duration::from_secs(3));

@@ -1,4 +1,4 @@
-//! Ends the wait of queued clients for a healthy worker (rule Q6). `stepping_back.rs` decides who is held.
+//! Ends the wait of queued clients for a healthy worker (rule Q6). `stepping_back.rs` decides who must wait.
 
 use std::time::Duration;
 
@@ -9,27 +9,27 @@ use crate::protocol::HitKey;
 use crate::protocol::limits::{INTERVAL, SETTLE_WITHIN};
 use crate::protocol::mutation::{Bug, is_planted};
 
-/// How many times per interval the broker checks for expired holds. A longer interval than the default does not slow
+/// How many times per interval the broker checks for expired waits. A longer interval than the default does not slow
 /// the checks down, because they must fit into [`SETTLE_WITHIN`].
 const CHECKS_PER_INTERVAL: u32 = 16;
 const _: () = assert!(INTERVAL.as_millis() / (CHECKS_PER_INTERVAL as u128) < SETTLE_WITHIN.as_millis() / 2);
 
-/// A wait of fewer intervals is *short*: it may end before ROOM names a failing slot, which takes the hold, the time
-/// until the next WANT, and the answer.
+/// A wait of fewer intervals is *short*: it may end before ROOM names a failing slot, which takes the wait for a
+/// healthy worker, the time until the next WANT, and the answer.
 const SHORT_WAIT_INTERVALS: u32 = 3;
 
 /// Keeps the choice of a failing host independent of other choices that derive from the same key.
 const FAILING_HOST_TURN: usize = 1001;
 
 impl Leasing {
-    pub(super) fn check_holds_soon(&mut self, shared: &Shared, pool: String) {
+    pub(super) fn check_healthy_waits_soon(&mut self, shared: &Shared, pool: String) {
         let at = shared.now + shared.config.interval.min(INTERVAL) / CHECKS_PER_INTERVAL;
-        self.hold_check_at.entry(pool).or_insert(at);
+        self.healthy_wait_check_at.entry(pool).or_insert(at);
     }
 
     /// Runs the checks that are due. A failing slot on this host is preferred to one on another.
-    pub(super) fn check_holds(&mut self, shared: &mut Shared) {
-        let due = self.hold_check_at.extract_if(.., |_, at| *at <= shared.now);
+    pub(super) fn check_healthy_waits(&mut self, shared: &mut Shared) {
+        let due = self.healthy_wait_check_at.extract_if(.., |_, at| *at <= shared.now);
         for (pool, _) in due.collect::<Vec<_>>() {
             self.serve_queue(shared, &pool);
             self.send_urgent(shared, &pool);

@@ -8,7 +8,7 @@ use crate::protocol::mutation::{Bug, plant};
 use crate::protocol::route::Route;
 use crate::session::{self, Hosts, Session};
 
-/// A fifth of the pause between two checks of the holds. The times below are rounded up to the next check, and each
+/// A fifth of the pause between two checks of these waits. The times below are rounded up to the next check, and each
 /// message from the client takes a step.
 const STEP: Duration = Duration::from_micros(12_500);
 
@@ -136,7 +136,7 @@ fn fate(workers: &'static [Local], beta: Beta, caller: Caller, wait_ms: Option<u
     let config = session::Config {
         pool: "default".to_owned(),
         wait: wait_ms.map(Duration::from_millis),
-        // Makes the client repeat OPEN several times per hold.
+        // Makes the client repeat OPEN several times while it waits.
         interval: INTERVAL / 4,
         hosts,
         ..session::Config::default()
@@ -382,11 +382,11 @@ fn each_missing_rule_is_noticed() {
             a_client_waits_an_interval_for_a_healthy_worker_on_any_host,
         ),
         (
-            Bug::HoldOutlastsWait,
+            Bug::WaitForHealthyOutlastsClient,
             a_client_gets_the_failing_slot_before_its_wait_ends,
         ),
         (
-            Bug::RestartedHold,
+            Bug::RestartedWaitForHealthy,
             a_guest_is_held_as_long_as_others_although_it_repeats_open,
         ),
         (Bug::UnsentUrgent, a_short_wait_ends_with_one_visit_to_a_failing_host),
