@@ -6,6 +6,7 @@ mod links;
 mod man_page;
 mod markup;
 mod modules;
+mod needed_by;
 mod recognised_words;
 mod reference;
 mod shared_flags;
