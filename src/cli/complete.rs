@@ -1,7 +1,7 @@
 //! Works out which names a shell needs to complete a command line (`completions/`).
 //!
 //! The shells call `zhit ping --complete WORDS`, where WORDS is the command line so far, without `zhit`, and ends with
-//! the unfinished word. Older releases reject this command and run nothing.
+//! the unfinished word.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;

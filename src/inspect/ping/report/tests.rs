@@ -227,7 +227,7 @@ fn only_servers_of_an_earlier_release_count_as_old_or_as_a_second_release() {
         let texts: Vec<&str> = lines.iter().map(Cell::text).collect();
         texts.concat().replace("pool app, alpha/w1: ", "")
     };
-    // Workers of 0.9.0 report no release.
+    // 0 is what a missing number decodes to.
     for release in [0, 2] {
         assert_eq!(shown([(release, Serving), (release, Serving)]), "");
         assert_eq!(
