@@ -240,6 +240,12 @@ impl Driver {
         self.send(brokers)
     }
 
+    /// Ends the Hit of a holder; see [`Session::release`].
+    pub(crate) fn release(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        self.session.release(clock::now(), &mut self.outbox);
+        self.send(brokers)
+    }
+
     /// Sends the session's messages to the broker of its current host, or to its slot. If a host cannot be reached, the
     /// session may choose another one, which gets the next messages.
     fn send(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {

@@ -27,7 +27,6 @@ mod start_test;
 mod stats;
 
 pub use foreground::Foreground;
-pub use handler::exit_warning;
 pub use options::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 pub use program_dir::ProgramDir;
 pub use serve::serve;

@@ -6,8 +6,8 @@
 //! The machine is pure: the code that drives it sends the returned messages and reads the clock.
 //!
 //! Some files handle events. `inbound.rs` handles received messages, `outbound.rs` builds outgoing ones, `leaving.rs`
-//! gives up on a host or slot, `evidence.rs` judges refusals, `direct.rs` chooses the route, and `closing.rs` ends
-//! another client's Hit. They report each event to the types that own the state, whose files list all that changes it:
+//! gives up on a host or slot, `evidence.rs` judges refusals, `direct.rs` chooses the route, and `closing.rs` waits
+//! for the Hit's end. They report each event to the types that own the state, whose files list all that changes it:
 //!
 //! | file | owns |
 //! |---|---|
@@ -125,6 +125,9 @@ pub struct Config {
     pub counts_from_one: bool,
     /// Whether the user sends just one request, so that messages need not mention later ones.
     pub has_one_request: bool,
+    /// Whether the client waits for a program that ends with the Hit (rule H6). A socket's caller has already left by
+    /// then.
+    pub awaits_exit: bool,
 }
 
 impl Default for Config {
@@ -150,6 +153,7 @@ impl Default for Config {
             server_speaks_first: false,
             counts_from_one: false,
             has_one_request: false,
+            awaits_exit: false,
         }
     }
 }
@@ -677,7 +681,7 @@ impl Session {
         matches!(self.phase, Phase::Holder)
     }
 
-    /// Ends the Hit immediately, because of a signal, a closed output, or the end of `--hold`.
+    /// Ends the Hit immediately, because of a signal or a closed output.
     pub fn abandon(&mut self, out: &mut Outbox) {
         self.end_early(Outcome::Abandoned, out);
     }
@@ -736,8 +740,8 @@ impl Session {
 
     /// Ends the Hit with an error, unless the client has all its replies already.
     fn lose(&mut self, why: Lost) {
-        if self.is_closing() {
-            return self.end(closing::outcome(&why));
+        if self.is_closing() || self.awaits_exit() {
+            return self.end(self.outcome_of_close(&why));
         }
         let has_all = self.is_finished() && self.answered() >= self.exchange.first_seq;
         self.end(if has_all && !self.is_holder() {
@@ -850,7 +854,7 @@ impl Session {
         let due_at = match &self.phase {
             Phase::Asking(asking) => asking.waits_until(&self.config),
             Phase::Open(hit) if !hit.is_resuming() && self.takes_packets() => self.exchange.replies.next_deadline(),
-            Phase::Open(_) | Phase::Holder | Phase::Closing => None,
+            Phase::Open(_) | Phase::Holder | Phase::Closing { .. } => None,
             Phase::Ended { .. } => return None,
         };
         let always = self.send_timer.due_at().min(self.checked_at + self.config.interval);

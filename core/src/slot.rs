@@ -109,6 +109,8 @@ pub struct Slot {
     ended_hits: VecDeque<(HitKey, Attach)>,
     /// Addresses of the slot's own socket, which OPENED names.
     endpoints: Vec<String>,
+    /// Whether the program of the next leased Hit ends with it, which OPENED announces (rule H6).
+    reports_exit: bool,
 }
 
 impl Slot {
@@ -122,6 +124,7 @@ impl Slot {
             report_end_at: None,
             ended_hits: VecDeque::new(),
             endpoints: Vec::new(),
+            reports_exit: false,
         }
     }
 
@@ -248,6 +251,11 @@ impl Slot {
     /// Sets the addresses of the slot's own socket.
     pub fn set_endpoints(&mut self, endpoints: Vec<String>) {
         self.endpoints = endpoints;
+    }
+
+    /// Sets whether the next leased Hit will [report its program's exit](Hit::on_program_exit).
+    pub const fn set_reports_exit(&mut self, reports_exit: bool) {
+        self.reports_exit = reports_exit;
     }
 
     /// Handles a message from the broker.
@@ -396,6 +404,10 @@ impl Slot {
             is_socket_caller,
             ..
         } = open;
+        let opened = Opened {
+            reports_exit: self.reports_exit,
+            ..opened
+        };
         let hit = self.hit.insert(Box::new(Hit::new(now, open, opened, out)));
         let opened = hit.opened(attempt);
         if is_socket_caller && let Some(listener) = process {

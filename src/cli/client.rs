@@ -148,7 +148,8 @@ struct HitUseArgs {
         help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit",
         long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe \
                      Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
-                     started. If the Hit is lost or closed first, zhit stops the command and the programs that it started."
+                     started. If the command succeeds but an interactive program then fails to exit cleanly, the code is 1. If the Hit \
+                     is lost or closed first, zhit stops the command and the programs that it started."
     )]
     #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], conflicts_with_all = OF_REQUESTS, requires = "requests")]
     hold: bool,
@@ -161,6 +162,8 @@ struct HitUseArgs {
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitName>, conflicts_with_all = ["local", "close"])]
     hit: Option<HitName>,
     /// End the Hit with this KEY, or an ID from zhit ping --hits
+    ///
+    /// With a KEY, zhit waits for an interactive program to exit, and fails if the program does.
     ///
     /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster
     /// with keys, a guest can end only its own Hits, while an operator can end any.

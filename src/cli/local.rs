@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zhit_core::Exit;
+use zhit_core::protocol::limits::GRACE;
 
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
@@ -20,7 +21,7 @@ use crate::term::exit::Failure;
 use crate::worker::{self, FixedOptions, ReloadableOptions, WorkerOptions};
 
 /// Time for the handler to exit if the client is interrupted.
-const GRACE: Duration = Duration::from_secs(1);
+const EXIT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs the client's Hit with this handler.
 ///
@@ -78,8 +79,7 @@ fn run_in(
             handler,
             lacks_handler: false,
             doubts: Vec::new(),
-            // The worker exits right after the Hit, and must not cut `--exit-wait` short.
-            grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
+            grace: GRACE,
             timeout_max: None,
             timeout_default: None,
             kill_memory: options.kill_memory,
@@ -106,12 +106,7 @@ fn run_in(
     let run_client = || client::run(options, Dealer::new(&context)?, &place, stop);
     let client_result = run_client();
     // If the broker or the worker failed, its error is the cause of the client's error.
-    let worker_result = worker.end();
-    if let Some(warning) = worker::exit_warning()
-        && super::log::shows_warnings()
-    {
-        crate::term::note(&format_args!("client: {warning}"));
-    }
+    let worker_result = worker.end_within(EXIT_WITHIN);
     broker.end()?;
     worker_result?;
     client_result

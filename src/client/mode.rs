@@ -14,7 +14,7 @@ use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
 use super::replay::Replay;
-use super::report::explain_end;
+use super::report::{explain_end, explain_end_after};
 use super::{HitUse, Input};
 use crate::driver::Driver;
 use crate::net::broker_client::BrokerClient;
@@ -47,6 +47,8 @@ pub(super) enum Hold {
         /// Set once the client has reported that the Hit ended first. An exit code in it replaces the command's.
         reported_end: OnceCell<Option<Exit>>,
     },
+    /// The command has ended with `exit`, and the client is ending the Hit. The first `signals` were for the command.
+    Released { exit: Exit, signals: u8 },
 }
 
 impl Mode {
@@ -135,7 +137,7 @@ impl Mode {
     /// Prints the result once the session is over, and returns the exit code.
     pub(super) fn finish(&mut self, driver: &Driver, broker: &mut BrokerClient) -> Result<Exit, Failure> {
         match self {
-            Self::Requests(printer) => Ok(explain_end(driver, broker).unwrap_or(printer.exit)),
+            Self::Requests(printer) => Ok(explain_end_after(printer.exit, driver, broker)),
             Self::Replay(replay, _) => {
                 if let Some(text) = replay.unanswered() {
                     term::note(&format_args!("client: {text}"));

@@ -94,6 +94,19 @@ pub(super) fn explain_end(driver: &Driver, broker: &mut BrokerClient) -> Option<
     Some(exit)
 }
 
+/// Like [`explain_end`], for a client whose requests or command ended with `exit`. If they failed, that code takes
+/// precedence over a later failure of the program.
+pub(super) fn explain_end_after(exit: Exit, driver: &Driver, broker: &mut BrokerClient) -> Exit {
+    let is_about_exit = matches!(
+        driver.session.outcome(),
+        Some(Outcome::ProgramFailed(_) | Outcome::Lost(Lost::ExitUnknown(_)))
+    );
+    match explain_end(driver, broker) {
+        Some(end) if exit == Exit::Success || !is_about_exit => end,
+        _ => exit,
+    }
+}
+
 /// Describes why the client is waiting for a slot, if it is.
 pub(super) fn wait_reason(session: &Session) -> Option<String> {
     let pool = &session.config.pool;

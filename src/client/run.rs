@@ -122,6 +122,7 @@ impl Client {
             wait_for_connection(&mut broker, waker, started_at + silence_max)?;
             started_at = clock::now();
         }
+        hit.awaits_exit = true;
         hit.wait = hit.wait.map(|wait| wait.max(WAIT_MIN));
         let owns_hit = matches!(options.hit_use, HitUse::Own | HitUse::Hold(_));
         hit.process = if owns_hit { this_process() } else { None };
@@ -235,10 +236,25 @@ impl Client {
             let exit = command.turn(stop);
             let exit = exit.map(|exit| reported_end.get().copied().flatten().unwrap_or(exit));
             let exit = exit.or_else(|| (stop.stage() > 1).then(|| Exit::of_signal(stop.signal())));
-            if exit.is_some() {
+            let Some(exit) = exit else { return Ok(None) };
+            if session.outcome().is_some() || matches!(exit, Exit::Signal(_)) {
                 self.driver.abandon(&mut self.broker)?;
+                return Ok(Some(exit));
             }
-            return Ok(exit);
+            self.driver.release(&mut self.broker)?;
+            self.mode = Mode::Hold(Hold::Released {
+                exit,
+                signals: stop.stage(),
+            });
+        }
+        let session = &self.driver.session;
+        if let Mode::Hold(Hold::Released { exit, signals }) = self.mode {
+            return Ok(match session.outcome() {
+                None if stop.stage() > signals => Some(Exit::of_signal(stop.signal())),
+                None => None,
+                Some(Outcome::Abandoned) => Some(exit),
+                Some(_) => Some(report::explain_end_after(exit, &self.driver, &mut self.broker)),
+            });
         }
         let unread = session.buffered().unread.pieces;
         let is_over = session.outcome().is_some() && unread == 0 && !self.mode.is_busy() && self.sink.is_idle();

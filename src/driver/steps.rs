@@ -211,6 +211,7 @@ impl HitSteps {
         let text = match (outcome, session.config.leave) {
             (Outcome::Done, Leave::Detach | Leave::Keep) => "done; the Hit stays open",
             (Outcome::Done, _) | (Outcome::Abandoned, Leave::Hold) => "done; closing the Hit",
+            (Outcome::ProgramFailed(_), _) => "done, but the program failed at the end of the Hit",
             (Outcome::Abandoned, _) => "abandoned the Hit",
             (Outcome::NoBroker, _) => "gave up: no broker answered",
             (Outcome::NoSlot(_), _) => "gave up without a slot",

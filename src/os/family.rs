@@ -44,6 +44,10 @@ const START_WAIT: Duration = Duration::from_millis(200);
 /// A process with this variable set is allowed to outlive its handler, and so is everything that it starts.
 pub const KEEP: &str = "ZHIT_KEEP";
 
+/// The name of the process that a cancelled shell timer, such as `(sleep 60; kill $$) &`, leaves behind. It writes
+/// nothing, so nobody needs to wait for it.
+const TIMER: &str = "sleep";
+
 /// The maximum number of attempts to read something that may change during the read.
 const TRIES: u32 = 8;
 
@@ -369,6 +373,11 @@ fn holds_one_of(pid: u32, pipes: &[BorrowedFd<'_>]) -> bool {
     })
 }
 
+/// Whether the kernel hides the process's open files, as it does after `sudo`.
+fn hides_files(pid: u32) -> bool {
+    fs::read_dir(format!("/proc/{pid}/fd")).is_err() && is_alive(pid)
+}
+
 /// The processes that one handler has started. This does not include the handler's own process, which leads the group.
 #[derive(Clone, Debug)]
 pub struct Family {
@@ -453,6 +462,33 @@ impl Family {
         };
         let running = self.found.keys().filter(runs);
         running.map(|(pid, _)| (*pid, program_name(*pid))).collect()
+    }
+
+    /// The pids and names of the processes that [`end`](Self::end) would kill now, and that may still write to one of
+    /// these open pipes.
+    pub fn writers(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) -> Vec<(u32, String)> {
+        let writers = self.find_writers(leader, pipes);
+        // One search misses a child whose parent exits during it.
+        if writers.is_empty() {
+            self.find_writers(leader, pipes)
+        } else {
+            writers
+        }
+    }
+
+    fn find_writers(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) -> Vec<(u32, String)> {
+        let leftovers = self.leftovers(leader, pipes).into_iter().map(|(pid, _)| pid);
+        let leftovers = leftovers.filter(|pid| !outlives_handler(*pid));
+        let all: BTreeSet<u32> = leftovers
+            .flat_map(|pid| iter::once(pid).chain(started_by(pid)))
+            .collect();
+        let mut holders: Vec<u32> = all.iter().copied().filter(|pid| holds_one_of(*pid, pipes)).collect();
+        if holders.is_empty() && !orphans().into_iter().any(|pid| holds_one_of(pid, pipes)) {
+            // No visible process explains why a pipe is still open.
+            holders.extend(all.into_iter().filter(|pid| hides_files(*pid)));
+        }
+        let named = holders.into_iter().map(|pid| (pid, program_name(pid)));
+        named.filter(|(_, name)| name != TIMER).collect()
     }
 
     /// Kills the processes that remain after the leader has exited, and waits briefly for them to exit. `pipes` are

@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use signal_hook::consts::SIGTERM;
 
-use super::Waker;
 use super::signals::{self, Stop};
+use super::{Waker, clock};
 use crate::term::exit::Failure;
 
 thread_local! {
@@ -120,6 +121,22 @@ impl RoleThread {
                 result => return result.unwrap_or(Ok(())),
             }
         }
+    }
+
+    /// Like [`end`](Self::end), but stops the role immediately once `limit` has passed.
+    ///
+    /// # Errors
+    /// The error of the role.
+    pub fn end_within(self, limit: Duration) -> Result<(), Failure> {
+        self.stop.raise(SIGTERM);
+        let until = clock::now() + limit;
+        while clock::now() < until && self.command.stage() <= self.stop.stage() {
+            match self.result.try_recv() {
+                Err(mpsc::TryRecvError::Empty) => self.waker.wait_at_most(until.since(clock::now())),
+                result => return result.unwrap_or(Ok(())),
+            }
+        }
+        self.end()
     }
 
     /// Stops the role immediately and waits for it to exit.

@@ -2,8 +2,9 @@
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
+use std::time::Duration;
 
-use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
 /// An eventfd, which is readable from [`wake`](Self::wake) until [`drain`](Self::drain). All clones share it.
 ///
@@ -37,6 +38,13 @@ impl Waker {
     pub fn wait(&self) {
         // After an interruption, the caller checks its condition and waits again.
         let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], None);
+        self.drain();
+    }
+
+    /// Like [`wait`](Self::wait), but returns after `longest` at the latest.
+    pub fn wait_at_most(&self, longest: Duration) {
+        let longest = Timespec::try_from(longest).ok();
+        let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], longest.as_ref());
         self.drain();
     }
 

@@ -7,7 +7,6 @@ mod builtin;
 mod control;
 mod coprocess;
 mod drain;
-mod exit_wait;
 mod failed_start;
 mod framing;
 mod guard;
@@ -25,7 +24,6 @@ mod start;
 mod tests;
 
 pub use self::coprocess::{Coprocess, Reason, SlotFacts};
-pub use self::exit_wait::exit_warning;
 pub use self::guard::{MemoryExcess, MemoryGuard, memory_kills};
 pub use self::leader::{Exit, GroupLeader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};

@@ -312,29 +312,28 @@ fn a_program_that_ignores_the_interrupt_is_stopped() {
     host.stop();
 }
 
-#[test(wide("real time"))]
-fn the_log_explains_the_default_exit_wait_once() {
-    for (flags, count) in [(&[][..], 1), (&["--exit-wait", "0"], 0)] {
-        let mut host = Host::with_script(1, &[&WITH_STATUS, flags].concat(), "sh; exec sleep 1000");
-        assert_ne!(pid(&host), pid(&host));
-        let log = host.take_worker().end_by(Signal::TERM).code(0).stderr;
-        assert_eq!(log.matches("raise --exit-wait").count(), count, "{log}");
-        host.stop();
-    }
+#[test]
+fn a_program_whose_caller_has_left_gets_sigint_and_is_stopped_after_its_reply() {
+    let host = shell(&["--interrupt", "--grace", "10m", "--init", "trap x=1 INT"]);
+    let request = "echo $$ >$ROOM/began; until [ $x ]; do sleep 0.02; done; sleep 0.05; echo >$ROOM/cleaned";
+    let client = host.patient_client(&[request]).start();
+    let program = host.wait_for_file("began");
+    client.end_by(Signal::KILL);
+    wait_for_end(&program);
+    assert!(host.room().join("cleaned").exists());
+    host.stop();
 }
 
 #[test(wide("real time"))]
-fn a_local_client_explains_the_default_exit_wait_itself() {
-    let host = Host::new();
-    let flags = [
-        "--local",
-        "--handler",
-        "cat; exec sleep 1000",
-        "--request-end",
-        "{mark}",
-        "x",
-    ];
-    host.patient_client(&flags).run().code(0).says("raise --exit-wait");
+fn a_program_that_ignores_sigint_after_its_caller_has_left_gets_sigterm_after_the_grace() {
+    let traps = "trap 'echo INT >>$ROOM/signals' INT; trap 'echo TERM >>$ROOM/signals; echo >$ROOM/ended; exit' TERM";
+    let host = shell(&["--interrupt", "--grace", "2s", "--init", traps]);
+    let client = host.patient_client(&[UNTIL_GO]).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::KILL);
+    host.wait_for_file("ended");
+    assert_eq!(host.wait_for_file("signals"), "INT\nTERM");
+    host.stop();
 }
 
 #[test]

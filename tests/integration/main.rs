@@ -25,6 +25,7 @@ mod direct;
 mod directory;
 mod distance;
 mod environment;
+mod exits;
 mod explanations;
 #[cfg(debug_assertions)]
 mod fault_points;

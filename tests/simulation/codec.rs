@@ -133,7 +133,7 @@ fn a_missing_field_gets_its_default() {
         panic!("no OPENED")
     };
     let without_last_fields = with_fields(&Message::Opened(opened.clone()), |fields| {
-        fields.truncate(fields.len() - 5);
+        fields.truncate(9);
     });
     let wanted = Opened {
         endpoints: Vec::new(),
@@ -141,6 +141,7 @@ fn a_missing_field_gets_its_default() {
         server_speaks_first: false,
         offer: None,
         takes_origin: false,
+        reports_exit: false,
         ..opened
     };
     assert_eq!(without_last_fields, Ok(Message::Opened(wanted)));
@@ -312,6 +313,7 @@ fn long_notes_are_cut_between_characters() {
         started: 0,
         answered: 0,
         note,
+        exit: None,
     };
     let Ok(Message::Closed(read)) = decode(&Message::Closed(closed).encode()) else {
         panic!("no CLOSED")

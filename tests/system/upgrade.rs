@@ -38,6 +38,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(hosts_of_both_releases_are_one_cluster),
         upgrade(a_stream_between_releases_has_no_limit),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
+        upgrade(a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
         upgrade(an_old_operator_reloads_and_drains_a_new_host),
@@ -282,6 +283,40 @@ fn a_silent_success_adds_no_note_for_an_old_client(old: &str) {
     assert!(json.contains(r#""status":"ok""#) && !json.contains("note"), "{json}");
     host.install(NEW);
     host.stop();
+}
+
+/// In every other mix, nobody waits for the program, so the client succeeds as it did in the previous release.
+fn a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker(old: &str) {
+    let program = "while read -r line; do code=$line; echo ok; done; sleep 0.05; exit $code";
+    for (broker, worker) in [(old, NEW), (NEW, NEW), (old, old), (NEW, old)] {
+        let mut host = Host::new();
+        host.install(broker);
+        host.start_broker(&[]);
+        host.install(worker);
+        host.start_worker(&["--framing", "lines", "--", "sh", "-c", program]);
+        host.wait_for_slots(1);
+        for (client, code) in [(NEW, "0"), (NEW, "7"), (old, "0"), (old, "7")] {
+            host.install(client);
+            let run = |words: &[&str]| host.patient_client(words).run();
+            let fails = (client, worker, code) == (NEW, NEW, "7");
+            let check = |words: &[&str]| {
+                let ended = run(words).code(fails.into());
+                if fails {
+                    ended.says("exit 7")
+                } else {
+                    ended.quiet()
+                };
+            };
+            check(&["--route", "broker", code]);
+            check(&["--route", "direct", code]);
+            check(&["--hold", "--", old, "client", code]);
+            let key = run(&["--open"]).code(0).text();
+            run(&["--hit", key.trim(), code]).code(0);
+            check(&["--close", key.trim()]);
+        }
+        host.install(NEW);
+        host.stop();
+    }
 }
 
 fn both_releases_agree_that_a_layout_is_the_same(old: &str) {

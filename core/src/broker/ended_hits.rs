@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN, records_kept_for};
-use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
+use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open, ProgramExit};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
 /// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4
 /// KiB.
 const CAUSES_MAX: usize = 1024;
+
+/// The maximum number of Hits for which the broker remembers how their programs ended. A client that missed its CLOSED
+/// asks again within seconds.
+const EXITS_MAX: usize = 4096;
 
 /// Why a Hit may no longer be given a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,23 +117,25 @@ impl End {
     /// O3 and O8).
     pub(super) fn closed(self, hit: HitKey, attach: Attach, note: &str) -> Message {
         // With `Done`, a note can only come from a slot, and says who ended the Hit.
-        self.closed_with(hit, attach, if self.reason == ClosedReason::Done { "" } else { note })
+        let note = if self.reason == ClosedReason::Done { "" } else { note };
+        Message::Closed(self.closed_with(hit, attach, note))
     }
 
-    fn closed_with(self, hit: HitKey, attach: Attach, note: &str) -> Message {
+    fn closed_with(self, hit: HitKey, attach: Attach, note: &str) -> Closed {
         let end = if attach == self.attach {
             self
         } else {
             Self::with_unknown_requests(self.reason)
         };
-        Message::Closed(Closed {
+        Closed {
             hit,
             attach,
             reason: end.own_reason.unwrap_or(end.reason),
             started: end.started,
             answered: end.answered,
             note: note.to_owned(),
-        })
+            exit: None,
+        }
     }
 }
 
@@ -145,6 +151,8 @@ pub(super) struct EndedHits {
     all_kept_until: Moment,
     /// The latest Hits that a handler or operator ended, with the end and the note that the slot reported.
     causes: VecDeque<(HitKey, End, String)>,
+    /// The latest Hits whose slots reported a program's exit, each with the attach number of its last client.
+    exits: VecDeque<(HitKey, Attach, ProgramExit)>,
 }
 
 impl EndedHits {
@@ -193,12 +201,39 @@ impl EndedHits {
         self.causes.push_back((closed.hit, end, closed.note));
     }
 
-    /// Builds CLOSED for a client of a Hit that ended this way, including the cause if it is known.
+    /// Remembers how the program ended, if the CLOSED of the leased slot says so. Its client may miss that message
+    /// (rule H6).
+    pub(super) fn insert_exit(&mut self, closed: &Closed) {
+        let Some(exit) = &closed.exit else { return };
+        if closed.attach == Attach::HOLDER || is_planted(Bug::ForgetsExit) {
+            return;
+        }
+        if self.exits.len() == EXITS_MAX {
+            self.exits.pop_front();
+        }
+        self.exits.push_back((closed.hit, closed.attach, exit.clone()));
+    }
+
+    /// How the program of a Hit ended, for its last client or its holder.
+    fn exit(&self, end: End, hit: HitKey, attach: Attach) -> Option<ProgramExit> {
+        if attach != end.attach && attach != Attach::HOLDER {
+            return None;
+        }
+        let mut exits = self.exits.iter().rev();
+        let (.., exit) = exits.find(|(key, last, _)| (*key, *last) == (hit, end.attach))?;
+        Some(exit.clone())
+    }
+
+    /// Builds CLOSED for a client of a Hit that ended this way, including the cause and the program's exit if they are
+    /// known.
     pub(super) fn closed(&self, end: End, hit: HitKey, attach: Attach) -> Message {
         let mut causes = self.causes.iter();
         let cause = causes.find(|(key, known, _)| (*key, known.attach) == (hit, end.attach));
         let (end, note) = cause.map_or((end, ""), |(_, end, note)| (*end, note));
-        end.closed_with(hit, attach, note)
+        Message::Closed(Closed {
+            exit: self.exit(end, hit, attach),
+            ..end.closed_with(hit, attach, note)
+        })
     }
 
     /// Records that Hits that ended before `until` may have been forgotten.

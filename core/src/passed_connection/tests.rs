@@ -59,6 +59,7 @@ fn closed(reason: ClosedReason) -> Closed {
         started: 1,
         answered: 0,
         note: String::new(),
+        exit: None,
     }
 }
 

@@ -21,6 +21,7 @@ pub enum Direction {
 
 /// OPENED: the slot is serving the Hit. Sent in response to ATTACH and to every OPEN.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Opened {
     /// Key of the Hit.
     #[cbor(skip)]
@@ -75,6 +76,9 @@ pub struct Opened {
     /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the origin of its client.
     #[cbor(n(13), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub takes_origin: bool,
+    /// The Hit's program ends with it, and the slot will report a [`ProgramExit`] (rule H6).
+    #[cbor(n(15), skip_if = "fields::is_default")]
+    pub reports_exit: bool,
 }
 
 /// Describes which clients a slot's offer is for.
@@ -312,6 +316,9 @@ pub struct Working {
     /// Set if the listener must disconnect its caller, which stalled after request `seq` missed its deadline (rule D1).
     #[n(4)]
     pub too_slow: Option<Stall>,
+    /// Like [`Closed::exit`], while a process that cannot be killed delays CLOSED.
+    #[n(5)]
+    pub exit: Option<ProgramExit>,
 }
 
 wire_enum! {
@@ -430,6 +437,35 @@ pub struct Closed {
     /// A human-readable explanation.
     #[cbor(n(3), with = "fields::note")]
     pub note: String,
+    /// How the program ended, if OPENED [announced this](Opened::reports_exit). A broker that answers in the slot's
+    /// place may not know, so `None` never means success.
+    #[n(4)]
+    pub exit: Option<ProgramExit>,
+}
+
+/// How a program ended that served one whole Hit (rule H6).
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct ProgramExit {
+    /// Whether it finished its work.
+    #[n(0)]
+    pub verdict: ExitVerdict,
+    /// What went wrong, if anything did.
+    #[cbor(n(1), with = "fields::note")]
+    pub note: String,
+}
+
+wire_enum! {
+    /// Whether a program finished its work.
+    #[derive(Default)]
+    pub enum ExitVerdict {
+        /// It did, or the Hit never needed a program.
+        #[default]
+        Clean = 0,
+        /// It failed or was stopped, and no reply says so.
+        Failed = 1,
+        /// It ended during a request, whose failed reply says so.
+        FailedInRequest = 2,
+    } or Failed
 }
 
 wire_enum! {

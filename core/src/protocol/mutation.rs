@@ -150,6 +150,14 @@ pub enum Bug {
     TakesOverBusyHit,
     /// H5: a client of a shared Hit acts as if there had been no earlier requests.
     IgnoresEarlierRequests,
+    /// H6: a client exits without waiting for the program that ends with its Hit.
+    LeavesBeforeExit,
+    /// H6: a client that has not learned how the program ended assumes that it ended well.
+    AssumesCleanExit,
+    /// H6: a slot reports the program's result before the program has ended.
+    ReportsExitEarly,
+    /// H6: a broker forgets the result in a CLOSED that its client has missed.
+    ForgetsExit,
     /// A2: a long computation counts as hung.
     BusyCountsAsHung,
     /// A3: a process that was stopped itself immediately blames others for the silence.

@@ -31,6 +31,11 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
     }
     Some(match session.outcome()? {
         Outcome::Done => return None,
+        Outcome::ProgramFailed(note) => {
+            let text = format!("{}; its requests ran, but their work may not be saved", one_line(note));
+            (Exit::HandlerFailed, text)
+        }
+        Outcome::Lost(why @ Lost::ExitUnknown(_)) => (Exit::Lost, format!("{}; {}", lost(why, zhit), ledger(session))),
         Outcome::Abandoned => (Exit::Lost, "the client abandoned the Hit".to_owned()),
         Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice, zhit)),
         Outcome::NoSlot(why @ NoSlot::Refused(RefusalReason::Forbidden)) => {
@@ -291,6 +296,14 @@ fn lost(why: &Lost, zhit: &str) -> String {
             "cannot confirm that the Hit has ended: its slot has not acknowledged --close; if {zhit} ping --hits still lists it, \
              close it again"
         ),
+        Lost::ExitUnknown(reason) => {
+            let cause = match reason {
+                None => "its slot stopped answering",
+                Some(ClosedReason::Done | ClosedReason::HandlerEnded) => "its slot's report was lost",
+                Some(reason) => closed(*reason),
+            };
+            format!("cannot confirm that the program finished its work at the end of the Hit: {cause}")
+        }
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
         Lost::NoDirect(None) => {
             "this client cannot connect to its slot, and --route direct allows no other route".to_owned()

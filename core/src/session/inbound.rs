@@ -15,8 +15,7 @@ use super::start_over::{self, Decision, Situation};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{
-    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, WorkState,
-    Working,
+    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, Working,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::{Route, Routing};
@@ -27,7 +26,8 @@ impl Session {
     pub fn on_message(&mut self, now: Moment, route: Route, message: Message, out: &mut Outbox) {
         let head = message.head();
         // On the direct connection, the slot of an earlier client or Hit may still answer.
-        let is_foreign = route == Route::Direct && !(self.is_open() && self.is_mine(head.attach));
+        let has_slot = self.is_open() || self.is_closing();
+        let is_foreign = route == Route::Direct && !(has_slot && self.is_mine(head.attach));
         if self.outcome().is_some() || head.hit != self.key || is_foreign {
             return;
         }
@@ -166,9 +166,7 @@ impl Session {
         if self.is_holder() {
             // The requests belong to other clients.
         } else if self.is_closing() {
-            if matches!(working.state, WorkState::Ending | WorkState::Killing) {
-                self.end(Outcome::Done);
-            }
+            self.on_working_while_closing(working);
         } else if let Some(stall) = working.too_slow {
             self.on_too_slow(stall, working.seq, out);
         } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
@@ -193,7 +191,12 @@ impl Session {
         self.end(Outcome::Lost(Lost::Violation(what.to_string())));
     }
 
-    pub(super) fn on_closed(&mut self, now: Moment, closed: Closed) {
+    pub(super) fn on_closed(&mut self, now: Moment, mut closed: Closed) {
+        if self.awaits_exit()
+            && let Some(exit) = closed.exit.take()
+        {
+            return self.on_program_exit(exit);
+        }
         let mut ledger = self.ledger();
         let has_sent_request = ledger.maybe > 0 || self.config.server_speaks_first;
         if closed.started != SEQ_UNKNOWN {

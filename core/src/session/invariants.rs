@@ -1,8 +1,8 @@
 //! Lets tests check the rules between the parts of a session.
 
-use super::Session;
 use super::opens::Step;
 use super::phase::{Asking, Phase};
+use super::{Leave, Session};
 use crate::protocol::Attach;
 use crate::protocol::mutation::is_any_planted;
 
@@ -21,7 +21,7 @@ impl Session {
         let numbers = &self.numbers;
         assert_eq!(
             numbers.attach() == Attach::HOLDER,
-            self.is_holder(),
+            self.is_holder() || (self.is_closing() && self.config.leave == Leave::Hold),
             "only a holder has its number: {numbers:?}"
         );
         assert_eq!(

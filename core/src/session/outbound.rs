@@ -47,7 +47,7 @@ impl Session {
                 self.update_direct(now, out);
             }
             Phase::Holder => self.keep_alive(now, out),
-            Phase::Closing => self.repeat_close(now, out),
+            Phase::Closing { .. } => self.repeat_close(now, out),
             Phase::Ended { .. } => {}
         }
     }
@@ -324,7 +324,7 @@ impl Session {
     /// Closes, leaves or starts holding the Hit once all replies have arrived. This lets the slot serve others while
     /// the user is still reading.
     fn finish(&mut self, now: Moment, out: &mut Outbox) {
-        if self.only_closes() && !is_planted(Bug::UnconfirmedClose) {
+        if self.awaits_exit() || (self.only_closes() && !is_planted(Bug::UnconfirmedClose)) {
             return self.begin_closing(now, out);
         }
         let reason = match self.config.leave {

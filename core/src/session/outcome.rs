@@ -9,6 +9,8 @@ use crate::protocol::message::{ClosedReason, RefusalReason, Stall};
 pub enum Outcome {
     /// All requests were answered.
     Done,
+    /// All requests were answered, but the program then failed or was stopped, as this note explains (rule H6).
+    ProgramFailed(String),
     /// The client reached no broker, so nothing ran.
     NoBroker,
     /// The client got no slot in time, and nothing ran. Either a broker has confirmed this, or no broker had the
@@ -78,6 +80,9 @@ pub enum Lost {
     Unconfirmed,
     /// `--close` sent CLOSE but received no confirmation that the Hit ended.
     CloseUnconfirmed,
+    /// The client has all its replies, but never learned how the program ended (rule H6). The Hit ended for this
+    /// reason, or its slot went silent.
+    ExitUnknown(Option<ClosedReason>),
     /// The slot broke the protocol.
     Violation(String),
     /// The client may only use the direct route, and the slot's socket did not answer for this long. `None` means that

@@ -3,9 +3,9 @@
 //! | phase | data | ends when |
 //! |---|---|---|
 //! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have obtained a slot, why there is none yet, and when the client began to wait | a slot answers: `Open`; the client has waited too long: `Ended` |
-//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; when the oldest request began to wait for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, `Closing` with `--close`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
-//! | `Holder` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user or the slot ends it: `Ended` |
-//! | `Closing` | none: the client repeats CLOSE (rule H2) | the slot or the broker confirms the end, or both stay silent: `Ended` |
+//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; when the oldest request began to wait for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, `Closing` with `--close` or if the program ends with the Hit, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
+//! | `Holder` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user or the slot ends it: `Ended`, or `Closing` if the program ends with the Hit |
+//! | `Closing` | the routes on which the client repeats CLOSE (rules H2 and H6) | the slot or the broker confirms the end, or both stay silent: `Ended` |
 //! | `Ended` | how the Hit ended, and which requests ran | |
 //!
 //! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, how
@@ -31,8 +31,9 @@ pub(super) enum Phase {
     Open(Box<OpenHit>),
     /// The client has finished, and keeps the Hit for others.
     Holder,
-    /// The client has told the slot to end the Hit, and waits for the confirmation.
-    Closing,
+    /// The client has told the slot to end the Hit, and waits for the confirmation. `is_direct` is set if the direct
+    /// route was up at that time.
+    Closing { is_direct: bool },
     /// The client knows how the Hit ended. There may still be replies to read.
     Ended { outcome: Outcome, ledger: Ledger },
 }

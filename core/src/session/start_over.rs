@@ -133,6 +133,7 @@ mod tests {
                 started,
                 answered: 0,
                 note: note.to_owned(),
+                exit: None,
             };
             assert_eq!(decide(&closed, client), decision, "{closed:?}, {client:?}");
         }

@@ -105,6 +105,7 @@ impl Bench {
 
     pub(super) fn opened(&self) -> Opened {
         Opened {
+            reports_exit: false,
             takes_origin: true,
             hit: key(),
             attach: self.hit.numbers.attach(),
@@ -285,6 +286,7 @@ fn closed(attach: u32) -> Message {
         started: u64::MAX,
         answered: u64::MAX,
         note: String::new(),
+        exit: None,
     })
 }
 
@@ -339,6 +341,7 @@ fn events() -> Vec<(&'static str, Event)> {
                 seq: 1,
                 progress: None,
                 too_slow: None,
+                exit: None,
             }));
         }),
         ("CLOSED", |b| b.receive(closed(b.hit.numbers.attach().0))),
@@ -1073,6 +1076,7 @@ fn runs(bench: &mut Bench, seq: u64, intervals: u32) {
             seq,
             progress: None,
             too_slow: None,
+            exit: None,
         }));
         bench.pass(INTERVAL);
     }
@@ -1122,6 +1126,7 @@ fn the_deadline_begins_anew_when_a_debugger_lets_the_handler_go_on() {
             seq: 1,
             progress: None,
             too_slow: None,
+            exit: None,
         }));
         bench.hit.request_deadline().map(|at| at.since(bench.now))
     };
@@ -1136,6 +1141,7 @@ fn the_deadline_begins_anew_when_a_debugger_lets_the_handler_go_on() {
 fn a_request_may_have_run_if_its_handler_has_ended() {
     let loss_by = |reason| {
         describe::loss(&Closed {
+            exit: None,
             reason,
             started: 1,
             answered: 0,

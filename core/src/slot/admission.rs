@@ -23,6 +23,11 @@ pub trait Resources {
     /// Connects to a server, or checks the program. Returns [`Reserved::NoProgram`] only if the Hit `needs_program`.
     fn reserve(&mut self, needs_program: bool) -> Reserved;
 
+    /// Whether the handler that was just reserved is a program whose exit the Hit's client should await (rule H6).
+    fn reports_exit(&self) -> bool {
+        false
+    }
+
     /// Stops connecting to a server.
     fn cancel_reservation(&mut self);
 
@@ -122,6 +127,7 @@ impl Admission {
         } else {
             Reserved::No
         };
+        slot.set_reports_exit(resources.reports_exit());
         match reserved {
             Reserved::NotNeeded => {
                 slot.on_message(now, Message::Open(open), out);

@@ -29,7 +29,9 @@ pub use self::client::PassedClient;
 use self::slow_caller::Overdue;
 use super::Action;
 use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
-use crate::protocol::message::{Channel, ClosedReason, Direction, Open, Opened, Progress, State, WorkState};
+use crate::protocol::message::{
+    Channel, ClosedReason, Direction, Open, Opened, ProgramExit, Progress, State, WorkState,
+};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
@@ -225,6 +227,8 @@ pub struct Hit {
     checked_at: Moment,
     /// Whether killed processes of its handlers are still running. The slot serves no other Hit until they have exited.
     has_remains: bool,
+    /// How the program ended that served the whole Hit. Clients learn this only in the phase `Ended`.
+    program_exit: ProgramExit,
 }
 
 impl Hit {
@@ -246,6 +250,7 @@ impl Hit {
             unknown_to_broker_until: None,
             checked_at: now,
             has_remains: false,
+            program_exit: ProgramExit::default(),
             lease,
             opened,
         };
@@ -499,6 +504,11 @@ impl Hit {
         if let Phase::Idle(next) = &mut self.phase {
             *next = NextHandler::Same;
         }
+    }
+
+    /// Records how the program ended that served the whole Hit (rule H6). Call this before [`on_end`](Self::on_end).
+    pub fn on_program_exit(&mut self, exit: ProgramExit) {
+        self.program_exit = exit;
     }
 
     /// Handles the end of the running request or the handler's exit; either way, the handler reads no more of this

@@ -121,16 +121,17 @@ fn of_lifecycle() -> Vec<Setting> {
             .help("At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers")
             .details(
                 "The signal goes to the program's process group. If the reply ends within --grace, only that request fails, and the Hit \
-                 continues with its state. Otherwise zhit stops the program. This flag needs a {mark}.",
+                 continues with its state. Otherwise zhit stops the program. If the caller leaves during a request, the program also \
+                 gets SIGINT, and SIGTERM after its reply or --grace. This flag needs a {mark}.",
             ),
         GROUP
             .setting("exit_wait", Change::Reload, value::<ExitWait>("TIME", |all| &mut all.program.exit_wait))
-            .help("How long the program may run after the end of its input [default: 1s]")
+            .help("How long the program may run after the end of its input [default: --grace]")
             .details(
-                "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
-                 that ignores the end of its input, such as exiftool, or longer for one that saves its work. A worker that is shutting \
-                 down waits no longer than --grace. Except with --local, a client may return before the program has exited. If the \
-                 program then fails, only the worker's log shows its status and stderr, so save important work within a request.",
+                "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Except with --reuse, \
+                 zhit client waits for the exit, and fails if the program fails or has to be stopped; library callers do not wait. Use 0 \
+                 for a program that saves nothing and ignores the end of its input, such as exiftool; then no client waits. A worker \
+                 that is shutting down waits no longer than --grace.",
             ),
     ]
 }

@@ -14,7 +14,7 @@
 //! | `printed` | remembers the output of those requests for errors and the log |
 //! | `start_up` | limits the start-up, and spares a program that is still starting |
 //! | `ending` | interrupts and stops the process, and reports the end of a request |
-//! | `late_failure` | logs a process that fails after its last reply |
+//! | `verdict` | judges how the process ended |
 //! | `remarks` | holds zhit's hints and warnings until the reply has room for them |
 //! | `unused` | watches a process that has no Hit |
 //! | `history` | decides whether a process may serve another Hit. Pure |
@@ -22,12 +22,12 @@
 mod ending;
 mod hidden;
 mod history;
-mod late_failure;
 mod printed;
 mod remarks;
 mod request;
 mod start_up;
 mod unused;
+mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +41,8 @@ use zhit_core::slot::Reply;
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Reason, SlotFacts};
-use self::late_failure::LateFailure;
 use self::remarks::Remarks;
+use self::verdict::Verdict;
 use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};
 use super::sent::SentRequest;
@@ -74,7 +74,7 @@ pub struct Coprocess {
     history: History,
     /// Whether the process has written to stderr since it received its last request.
     has_stderr: bool,
-    late_failure: LateFailure,
+    verdict: Verdict,
     /// Hints and warnings for the client that are waiting for room.
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
@@ -147,6 +147,8 @@ struct Interruption {
     why: Status,
     /// When to stop the program if the reply has not ended.
     stop_at: Moment,
+    /// Whether its caller has left, so that the program is stopped even if it recovers.
+    is_final: bool,
 }
 
 impl Coprocess {
@@ -202,7 +204,7 @@ impl Coprocess {
             hidden,
             history: History::default(),
             has_stderr: false,
-            late_failure: LateFailure::default(),
+            verdict: Verdict::default(),
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: None,
@@ -251,7 +253,7 @@ impl Coprocess {
             }
             self.hidden.on_stderr(&bytes);
             if self.hidden.is_empty() && self.phase.lacks_request() {
-                self.late_failure.on_stderr(&bytes);
+                self.verdict.on_stderr(&bytes);
             }
             if is_between_requests {
                 self.history.on_stray_output("stderr", &bytes);
@@ -327,7 +329,7 @@ impl RunningHandler for Coprocess {
         }
         let unreserved_room = room.saturating_sub(self.held().len());
         self.remarks.pass_on(unreserved_room, done);
-        done.end = self.end();
+        done.end = self.end(now).inspect(|end| self.verdict.on_end(end));
     }
 
     fn linger(&mut self, longest: Duration) {
@@ -351,6 +353,13 @@ impl RunningHandler for Coprocess {
         }
     }
 
+    fn on_caller_left(&mut self, now: Moment, grace: Duration) {
+        self.history.note(Reason::Cancelled);
+        if !self.interrupt_finally(now) {
+            self.stop(now, Status::Cancelled, grace);
+        }
+    }
+
     fn stop(&mut self, now: Moment, why: Status, grace: Duration) {
         self.history.note(Reason::Cancelled);
         if self.spare(why) {
@@ -370,8 +379,7 @@ impl RunningHandler for Coprocess {
                     stop_at: now,
                 }
             }
-            Phase::Retiring { .. } => self.explain_exit_wait(),
-            Phase::Replying(..) | Phase::Dying(..) | Phase::NotStarted { .. } => {}
+            Phase::Retiring { .. } | Phase::Replying(..) | Phase::Dying(..) | Phase::NotStarted { .. } => {}
         }
         self.process.stop(now, why, grace);
     }

@@ -2,7 +2,7 @@
 //! standard output. A [`Coprocess`](super::Coprocess) uses it for a whole Hit.
 //!
 //! The request ends when the process exits. The pipes may stay open longer, because a daemon started by the process can
-//! hold them. The worker therefore reads everything that was in the pipes at the exit, drains them briefly, and then
+//! hold them. The worker therefore reads everything that was in the pipes at the exit, [drains](Drain) them, and then
 //! kills the rest of the process group. It does so before reaping the leader, so the group's id cannot have been reused
 //! yet.
 
@@ -68,6 +68,10 @@ pub struct HandlerProcess {
     phase: Phase,
     stopping: Option<Stopping>,
     pub(super) grace: Duration,
+    /// How long the [writers](super::drain) may keep running after a successful exit.
+    pub(super) writers_wait: Duration,
+    /// The writers that zhit had to kill, by name.
+    killed_writers: Option<String>,
     pub(super) timeout: Option<Duration>,
     /// When to send it SIGTERM.
     pub(super) timeout_at: Option<Moment>,
@@ -90,6 +94,8 @@ enum Phase {
 
 struct Stopping {
     why: Status,
+    /// Whether the process itself was still running.
+    was_running: bool,
     /// When to send SIGKILL; `None` once it was sent.
     kill_at: Option<Moment>,
     /// When to give up on a process that survives SIGKILL; `None` before SIGKILL is sent.
@@ -195,6 +201,8 @@ impl HandlerProcess {
             phase: Phase::Running,
             stopping: None,
             grace: context.grace,
+            writers_wait: context.grace,
+            killed_writers: None,
             timeout: context.timeout,
             timeout_at: context.timeout.map(|timeout| now + timeout),
             linger: Duration::ZERO,
@@ -245,6 +253,31 @@ impl HandlerProcess {
         self.stopping.is_some()
     }
 
+    /// Whether zhit began to stop the process before it had exited by itself.
+    pub(super) fn was_cut_short(&self) -> bool {
+        self.stopping.as_ref().is_some_and(|stopping| stopping.was_running)
+    }
+
+    /// A note that the process succeeded, but zhit had to kill others that still held its output.
+    pub(super) fn writers_note(&self) -> Option<String> {
+        Some(format!(
+            "zhit killed {}, which still held the output of {} after it had exited; wait for background programs, or \
+             redirect their output with >/dev/null 2>&1",
+            self.killed_writers.as_ref()?,
+            self.name
+        ))
+    }
+
+    /// Names the processes that may still be writing the output of a process that has succeeded.
+    fn writers(&mut self) -> Option<String> {
+        let has_succeeded = matches!(&self.phase, Phase::Draining(exit, _) if exit.status.is_ok());
+        let pipes: Vec<_> = self.output_pipes.iter().filter_map(OutputPipe::fd).collect();
+        if !has_succeeded || self.stopping.is_some() || pipes.is_empty() {
+            return None;
+        }
+        self.leader.writers(&pipes)
+    }
+
     fn is_killed(&self) -> bool {
         self.stopping
             .as_ref()
@@ -256,6 +289,12 @@ impl HandlerProcess {
         let status = self.stopping.as_ref().map_or(exit.status, |stopping| stopping.why);
         if let Some(note) = self.memory_note(exit) {
             return (status, note);
+        }
+        if let Some(note) = self.writers_note() {
+            return match status {
+                Status::Ok => (Status::Exit(1), note),
+                _ => (status, format!("{status}: {note}")),
+            };
         }
         let killed_after = self.is_killed().then_some(self.grace);
         let note = notes::end_note(&self.name, status, exit.has_core_file, self.timeout, killed_after);
@@ -361,7 +400,7 @@ impl HandlerProcess {
 
     /// Sends SIGTERM at the deadline, and SIGKILL when the grace period expires.
     fn enforce_deadlines(&mut self, now: Moment) {
-        if self.is_running() && self.timeout_at.take_if(|at| *at <= now).is_some() {
+        if self.timeout_at.take_if(|at| *at <= now).is_some() && (self.is_running() || self.writers().is_some()) {
             self.stop(now, Status::Deadline, self.grace);
         }
         let is_running = self.is_running();
@@ -411,19 +450,43 @@ impl HandlerProcess {
         let Phase::Draining(exit, drain) = &mut self.phase else {
             return;
         };
+        let exit = *exit;
         drain.on_turn(now, room > 0, read > 0, has_unread);
-        if is_closed || is_killed || drain.over_at().is_some_and(|at| now >= at) {
-            let output_pipes = self.output_pipes.iter().chain([self.control.output_pipe()]);
-            let pipes: Vec<_> = output_pipes.filter_map(OutputPipe::fd).collect();
-            let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
-            if self.warns_of_leftovers && has_ended_by_itself {
-                done.advice
-                    .extend(self.leader.kill_leftovers_and_reap(&pipes).map(Remark::warning));
-            } else {
-                self.leader.kill_group_and_reap(&pipes);
-            }
-            self.phase = Phase::Ended(*exit);
+        let is_over = drain.over_at().is_some_and(|at| now >= at);
+        if !is_closed && !is_killed && (!is_over || (drain.may_have_writers() && self.awaits_writers(now))) {
+            return;
         }
+        let output_pipes = self.output_pipes.iter().chain([self.control.output_pipe()]);
+        let pipes: Vec<_> = output_pipes.filter_map(OutputPipe::fd).collect();
+        let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
+        if self.warns_of_leftovers && has_ended_by_itself && self.killed_writers.is_none() {
+            done.advice
+                .extend(self.leader.kill_leftovers_and_reap(&pipes).map(Remark::warning));
+        } else {
+            self.leader.kill_group_and_reap(&pipes);
+        }
+        self.phase = Phase::Ended(exit);
+    }
+
+    /// Whether a drain that is over must continue for its writers, or for their last output.
+    fn awaits_writers(&mut self, now: Moment) -> bool {
+        let writers = self.writers();
+        if writers.is_none() {
+            self.output_pipes.iter_mut().for_each(OutputPipe::count_unread);
+        }
+        let has_unread = self.has_unread();
+        let Phase::Draining(_, drain) = &mut self.phase else {
+            return false;
+        };
+        if writers.is_none() {
+            drain.on_writers_gone(has_unread);
+            return has_unread;
+        }
+        if drain.on_writers_found(now, self.writers_wait) {
+            return true;
+        }
+        self.killed_writers = writers;
+        false
     }
 
     /// Whether the process has read all its input, and it or one of its children is blocked waiting for more.
@@ -470,8 +533,12 @@ impl RunningHandler for HandlerProcess {
             return;
         }
         let was_stopping = self.is_stopping();
+        let was_running = self.is_running();
+        if let Some(writers) = self.writers() {
+            self.killed_writers = Some(writers);
+        }
         // After the exit, no process is left that could use the grace period.
-        let grace = if was_stopping || self.is_running() {
+        let grace = if was_stopping || was_running {
             grace
         } else {
             Duration::ZERO
@@ -479,6 +546,7 @@ impl RunningHandler for HandlerProcess {
         let kill_at = Some(now + grace);
         let stopping = self.stopping.get_or_insert(Stopping {
             why,
+            was_running,
             kill_at,
             give_up_at: None,
         });
@@ -500,13 +568,12 @@ impl RunningHandler for HandlerProcess {
             .stopping
             .as_ref()
             .and_then(|stopping| stopping.kill_at.or(stopping.give_up_at));
+        let timeout_at = if self.is_stopping() { None } else { self.timeout_at };
+        let signal_at = earliest(kill_at, timeout_at);
         match &self.phase {
-            Phase::Running => {
-                let timeout_at = if self.is_stopping() { None } else { self.timeout_at };
-                earliest(earliest(kill_at, timeout_at), self.narrow_at)
-            }
+            Phase::Running => earliest(signal_at, self.narrow_at),
             Phase::Draining(..) if self.is_killed() => Some(Moment::ZERO),
-            Phase::Draining(_, drain) => earliest(kill_at, drain.over_at()),
+            Phase::Draining(_, drain) => earliest(signal_at, drain.over_at()),
             Phase::Ended(_) => None,
         }
     }

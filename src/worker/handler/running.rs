@@ -128,6 +128,11 @@ pub trait RunningHandler: Send {
         self.stop(now, Status::Cancelled, grace);
     }
 
+    /// Ends the running request and the handler, because nobody will read the reply.
+    fn on_caller_left(&mut self, now: Moment, grace: Duration) {
+        self.stop(now, Status::Cancelled, grace);
+    }
+
     /// Stops the handler by sending SIGTERM to its process group, and SIGKILL after the grace period. A later call can
     /// shorten that period. If it is zero, output for which there is no room is lost. A running request ends with the
     /// status `why` from the first call, whatever the handler replies afterwards.

@@ -156,7 +156,10 @@ fn on_end_of_server(end: &End, worker: &WorkerShared) {
     }
 }
 
-fn on_end_of_coprocess(program: &mut Coprocess, hit: &Hit, end: &End) {
+fn on_end_of_coprocess(program: &mut Coprocess, hit: &mut Hit, end: &End) {
+    if let Some(exit) = program.program_exit() {
+        hit.on_program_exit(exit);
+    }
     if hit.is_running() && !hit.is_running_for_client() {
         program.on_client_left();
     }

@@ -39,6 +39,10 @@ impl Resources for SlotResources<'_> {
         self.io.runner.reserve(needs_program)
     }
 
+    fn reports_exit(&self) -> bool {
+        self.io.runner.reports_exit()
+    }
+
     fn cancel_reservation(&mut self) {
         self.io.runner.cancel_reservation();
     }

@@ -46,6 +46,8 @@ pub(super) struct HandlerRunner {
     pub(super) file: SlotFile,
     /// The options for the current Hit, or the last one.
     options: Arc<Generation>,
+    /// Whether `options` were just chosen for a lease. OPENED describes them, so a reload must not replace them.
+    are_options_reserved: bool,
     handler: HitHandler,
     /// Handler results that have not been passed to the Hit yet.
     result: TurnResult,
@@ -67,6 +69,7 @@ impl HandlerRunner {
             slot,
             file: worker.presence.file().slot(slot.number),
             options: worker.reloadable(),
+            are_options_reserved: false,
             handler: HitHandler::None,
             result: TurnResult::default(),
             batch_until: None,
@@ -90,7 +93,7 @@ impl HandlerRunner {
             Step::Leased { key, .. } => {
                 fault::at(Point::Leased);
                 self.journal = Some(Journal::begin(&self.worker.journals, self.slot, key.id(), &self.file));
-                if matches!(self.handler, HitHandler::None) {
+                if !std::mem::take(&mut self.are_options_reserved) && matches!(self.handler, HitHandler::None) {
                     self.options = self.worker.reloadable();
                 }
             }
@@ -143,11 +146,11 @@ impl HandlerRunner {
                 self.options = self.worker.reloadable();
                 if !matches!(self.options.handler, Handler::Server(_)) {
                     let can_start = self.worker.check_program(&self.options);
-                    return if needs_program && !can_start {
-                        Reserved::NoProgram
-                    } else {
-                        Reserved::NotNeeded
-                    };
+                    if needs_program && !can_start {
+                        return Reserved::NoProgram;
+                    }
+                    self.are_options_reserved = true;
+                    return Reserved::NotNeeded;
                 }
                 self.worker.servers.connect(self.slot.number)
             }
@@ -179,6 +182,14 @@ impl HandlerRunner {
             }
             None => Reserved::No,
         }
+    }
+
+    /// Whether the Hit's program ends with it, and gets time to do so (rule H6).
+    pub(super) fn reports_exit(&self) -> bool {
+        let Handler::Coprocess { lifecycle, .. } = &self.options.handler else {
+            return false;
+        };
+        lifecycle.reuse.is_none() && !lifecycle.exit_wait.unwrap_or(self.options.grace).is_zero()
     }
 
     /// Stops connecting to a server, because the slot does not accept the Hit.
@@ -337,7 +348,7 @@ impl HandlerRunner {
             if stays {
                 handler.cancel(now, self.options.grace);
             } else {
-                handler.stop(now, Status::Cancelled, self.options.grace);
+                handler.on_caller_left(now, self.options.grace);
             }
         }
     }

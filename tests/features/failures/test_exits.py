@@ -75,21 +75,22 @@ def test_a_python_pool_quotes_the_library_and_not_the_stack_dump(site: Site) -> 
 @pytest.mark.parametrize("flags", [(), ("--reuse", "--max-hits", "1")], ids=["new", "reused"])
 def test_the_log_has_a_failure_at_the_end_of_the_input(site: Site, flags: tuple[str, ...]) -> None:
     worker = site.worker("--framing", "lines", "--exit-wait", "60s", *flags, "--", "sh", "-c", SAVES_LATE)
-    assert site.run("zhit", "client", "a") == "stored\n"
+    assert site.run("zhit", "client", "a", code=0 if flags else 1) == "stored\n"
     worker.terminate()
     worker.wait()
     assert site.log("worker").count(LATE_FAILURE) == 1
 
 
-def test_a_local_client_prints_that_failure_itself_and_keeps_its_exit_code(site: Site) -> None:
-    site.run("zhit", "client", "--local", "--framing", "lines", "--exit-wait", "60s", "--handler", SAVES_LATE, "a")
+def test_a_local_client_prints_that_failure_once(site: Site) -> None:
+    site.run("zhit", "client", "--local", "--framing", "lines", "--exit-wait", "60s", "--handler", SAVES_LATE, "a", code=1)
     assert site.log("run").count(LATE_FAILURE) == 1
 
 
-def test_the_log_has_a_program_that_outlives_the_exit_wait_of_its_user(site: Site) -> None:
-    site.worker("--framing", "lines", "--exit-wait", "10ms", "--", "sh", "-c", "cat; exec sleep 1000")
-    site.run("zhit", "client", "a")
-    eventually("the warning", lambda: "may not have saved its work within --exit-wait (10ms)" in site.log("worker"))
+def test_a_library_caller_leaves_that_failure_to_the_log(site: Site) -> None:
+    site.worker("--framing", "lines", "--", "sh", "-c", SAVES_LATE)
+    with zhit.Hit(site.listener("--wait", "60s")) as hit:
+        hit.ask("a")
+    eventually("the warning", lambda: LATE_FAILURE in site.log("worker"))
 
 
 def test_serve_shows_a_server_that_fails_while_it_shuts_down(site: Site) -> None:

@@ -1,4 +1,4 @@
-//! Simulates Hits across several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H5). Connections break, hold messages
+//! Simulates Hits across several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H6). Connections break, hold messages
 //! back, or deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and operators
 //! repeat their commands. Clients use either route, and scripts share Hits through `--open`, `--hit`, `--close` and
 //! `--hold`.
@@ -29,6 +29,10 @@ const EVERY_USAGE: Simulator = Simulator {
     run: |seed, is_traced| world::run(Plan::with_every_usage(seed), is_traced),
 };
 
+const PROGRAMS: Simulator = Simulator {
+    run: |seed, is_traced| world::run(Plan::with_programs(seed), is_traced),
+};
+
 const UNPLUGGED: Simulator = Simulator {
     run: |seed, is_traced| world::run(Plan::with_unplugged_host(seed), is_traced),
 };
@@ -41,6 +45,11 @@ fn every_seed_keeps_its_hits_if_nothing_dies() {
 #[test]
 fn every_way_to_use_a_hit_reports_truthfully_what_ran() {
     EVERY_USAGE.run_seeds(1000);
+}
+
+#[test]
+fn a_client_succeeds_only_after_its_program_has_saved_its_work() {
+    PROGRAMS.run_seeds(500);
 }
 
 #[test]
@@ -88,5 +97,20 @@ fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
         Bug::StaysOnDeadRoute,
     ] {
         EVERY_USAGE.check_that_seeds_notice(bug);
+    }
+}
+
+#[test(wide("mutations"))]
+#[cfg(debug_assertions)]
+fn each_missing_rule_of_exiting_programs_is_noticed() {
+    use zhit_core::protocol::mutation::Bug;
+
+    for bug in [
+        Bug::LeavesBeforeExit,
+        Bug::AssumesCleanExit,
+        Bug::ReportsExitEarly,
+        Bug::ForgetsExit,
+    ] {
+        PROGRAMS.check_that_seeds_notice(bug);
     }
 }

@@ -426,6 +426,7 @@ fn openings() -> Vec<Sample> {
             takes_trace: false,
         }),
         takes_origin: true,
+        reports_exit: true,
     };
     let attached = Opened {
         attach: Attach(u32::MAX),
@@ -519,6 +520,7 @@ fn life() -> Vec<Sample> {
         seq: 0,
         progress: None,
         too_slow: None,
+        exit: None,
     };
     let running = Working {
         state: WorkState::Running,
@@ -597,9 +599,25 @@ fn endings() -> Vec<Sample> {
             started,
             answered,
             note: note.into(),
+            exit: None,
         })
     };
     vec![
+        sample(
+            "CLOSED.program-failed",
+            Message::Closed(Closed {
+                hit: HIT,
+                attach: Attach(2),
+                reason: ClosedReason::Done,
+                started: 3,
+                answered: 3,
+                note: String::new(),
+                exit: Some(ProgramExit {
+                    verdict: ExitVerdict::Failed,
+                    note: "sh ended (exit 7) at the end of its input".into(),
+                }),
+            }),
+        ),
         sample("CLOSED.done", closed(ClosedReason::Done, 3, 3, "")),
         sample(
             "CLOSED.client-silent",
@@ -900,6 +918,7 @@ pub fn large_samples() -> Vec<Sample> {
         started: 1,
         answered: 1,
         note,
+        exit: None,
     };
     let opened = Opened {
         hit: HIT,
@@ -923,6 +942,7 @@ pub fn large_samples() -> Vec<Sample> {
         server_speaks_first: false,
         offer: None,
         takes_origin: true,
+        reports_exit: false,
     };
     let many = Packet {
         segments: vec![segment(Channel::Body, 2, Some(Status::Ok)); SEGMENTS_MAX],

@@ -83,6 +83,7 @@ impl Leasing {
         let is_leased = lease.is_some();
         if let Some(lease) = lease {
             lease.on_closed(&closed);
+            self.ended_hits.insert_exit(&closed);
         }
         if is_leased || (closed.reason == ClosedReason::HandlerEnded && closed.started > 0) {
             self.ended_hits.insert_cause(closed);

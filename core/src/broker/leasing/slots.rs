@@ -146,6 +146,7 @@ impl Leasing {
                 started: last.started,
                 answered: last.answered,
                 note: last.cause.clone(),
+                exit: None,
             });
             return;
         }

@@ -45,6 +45,7 @@ fn working(bench: &Bench) -> Working {
         seq: 0,
         progress: None,
         too_slow: None,
+        exit: None,
     }
 }
 
@@ -200,6 +201,7 @@ fn the_end_of_a_hit_does_not_overtake_its_last_bytes() {
             started: 2,
             answered: 1,
             note: String::new(),
+            exit: None,
         })
     };
     let mut bench = direct_client();

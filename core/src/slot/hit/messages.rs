@@ -2,7 +2,8 @@
 
 use super::Hit;
 use crate::protocol::limits::SEQ_UNKNOWN;
-use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, State, WorkState, Working};
+use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, ProgramExit, State, WorkState, Working};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::BufferedData;
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer, status};
 use crate::slot::Action;
@@ -29,7 +30,14 @@ impl Hit {
             seq: self.started,
             progress,
             too_slow: self.too_slow(),
+            exit: self.exit_report(),
         })
+    }
+
+    /// The result that OPENED has announced, once the program has ended (rule H6).
+    fn exit_report(&self) -> Option<ProgramExit> {
+        let has_ended = self.why_ended().is_some() || is_planted(Bug::ReportsExitEarly);
+        (self.opened.reports_exit && has_ended).then(|| self.program_exit.clone())
     }
 
     /// State, progress and sizes of the running request.
@@ -90,6 +98,7 @@ impl Hit {
             started: count(self.started),
             answered: count(self.answered),
             note: note.to_owned(),
+            exit: self.exit_report(),
         })
     }
 

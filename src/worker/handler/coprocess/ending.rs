@@ -11,7 +11,6 @@ use super::hidden::{Failure, Purpose};
 use super::{BROKEN_FRAMING, Coprocess, Interruption, Phase, Reason};
 use crate::layout::Ends;
 use crate::os::flood::may_log_line;
-use crate::worker::handler::exit_wait;
 use crate::worker::handler::leader::Exit;
 use crate::worker::handler::running::RunningHandler as _;
 use crate::worker::handler::sent::SentRequest;
@@ -39,11 +38,29 @@ impl Coprocess {
         }
         if interruption.is_none() {
             let stop_at = now + self.process.grace;
-            *interruption = Some(Interruption { why, stop_at });
+            *interruption = Some(Interruption {
+                why,
+                stop_at,
+                is_final: false,
+            });
             self.process.timeout_at = None;
             self.process.interrupt();
         }
         true
+    }
+
+    /// Interrupts a request whose caller has left, because some programs clean up only at SIGINT. SIGTERM follows after
+    /// the reply or the grace period. Returns whether `--interrupt` allows this.
+    pub(super) fn interrupt_finally(&mut self, now: Moment) -> bool {
+        let has_request = matches!(&self.phase, Phase::Replying(sent, _) if sent.is_written());
+        if has_request
+            && self.interrupt(now, Status::Cancelled)
+            && let Phase::Replying(_, Some(interruption)) = &mut self.phase
+        {
+            interruption.is_final = true;
+            return true;
+        }
+        false
     }
 
     /// Interrupts the request at its deadline, and stops a process that has not recovered in time.
@@ -52,7 +69,7 @@ impl Coprocess {
             // If the request cannot be interrupted, `HandlerProcess` enforces the deadline by stopping the process.
             self.interrupt(now, Status::Deadline);
         }
-        if let Phase::Replying(_, Some(Interruption { why, stop_at })) = self.phase
+        if let Phase::Replying(_, Some(Interruption { why, stop_at, .. })) = self.phase
             && stop_at <= now
         {
             self.process.stop(now, why, self.process.grace);
@@ -61,7 +78,16 @@ impl Coprocess {
 
     /// Handles the end of the reply to an interrupted request.
     pub(super) fn on_interrupted_reply(&mut self, now: Moment, interruption: Interruption) {
-        self.reply(now, self.interrupted_reply(interruption.why, "interrupted"));
+        let reply = self.interrupted_reply(interruption.why, "interrupted");
+        if interruption.is_final {
+            let why = format!(
+                "zhit stopped {}, because its caller left during a request",
+                self.process.name
+            );
+            self.phase = Phase::Dying(why, Some(reply));
+            return self.process.stop(now, interruption.why, self.process.grace);
+        }
+        self.reply(now, reply);
         let Ends::Marked(marks) = &self.framing else { return };
         match SentRequest::mark_alone(marks) {
             Ok(sent) => self
@@ -149,13 +175,19 @@ impl Coprocess {
         self.process.stop(now, Status::Cancelled, Duration::ZERO);
     }
 
+    /// How long the process, and others that hold its output, may run after the end of its input.
+    pub(super) fn exit_wait(&self) -> Duration {
+        self.lifecycle.exit_wait.unwrap_or(self.process.grace)
+    }
+
     /// Lets a process that is no longer needed exit by itself.
     pub(super) fn begin_exit_wait(&mut self, now: Moment) {
         if let Phase::Idle | Phase::Reusable = self.phase {
             self.hidden.clear();
+            self.process.writers_wait = self.exit_wait();
             self.phase = Phase::Retiring {
                 close_at: Some(now + self.close_after),
-                stop_at: now + self.lifecycle.exit_wait.unwrap_or(exit_wait::DEFAULT),
+                stop_at: now + self.exit_wait(),
             };
         }
     }
@@ -167,25 +199,16 @@ impl Coprocess {
         if close_at.take_if(|at| *at <= now).is_some() {
             self.process.stdin.close();
             if self.process.is_running() {
-                self.late_failure.on_end_of_input();
+                self.verdict.on_end_of_input();
             }
         }
-        if now < *stop_at {
-            return;
-        }
-        self.explain_exit_wait();
-        self.process.stop(now, Status::Cancelled, self.process.grace);
-    }
-
-    /// Call this before stopping a process that was asked to exit. Its work may be lost, so this logs a warning.
-    pub(super) fn explain_exit_wait(&self) {
-        if self.process.is_running() && !self.process.is_stopping() {
-            exit_wait::warn_of_stop(&self.process.name, self.lifecycle.exit_wait);
+        if *stop_at <= now {
+            self.process.stop(now, Status::Cancelled, self.process.grace);
         }
     }
 
     /// Reports whether the request, the process or both have ended.
-    pub(super) fn end(&mut self) -> Option<End> {
+    pub(super) fn end(&mut self, now: Moment) -> Option<End> {
         if let Phase::Sparing(reply) = &self.phase {
             let end = End {
                 reply: Some(reply.clone()),
@@ -207,7 +230,7 @@ impl Coprocess {
             });
         }
         if let Some(exit) = exit {
-            self.log_late_failure(exit);
+            self.judge_exit(now, exit);
         }
         let phase = std::mem::replace(&mut self.phase, Phase::Idle);
         let why = exit.map(|exit| self.describe_exit(exit));
@@ -229,17 +252,6 @@ impl Coprocess {
         });
         let next = why.map_or(NextHandler::Same, NextHandler::Nothing);
         Some(End { reply, next })
-    }
-
-    /// Logs a failure that is part of no reply. A program that zhit stopped, or that failed to start, is reported
-    /// elsewhere.
-    fn log_late_failure(&mut self, exit: Exit) {
-        let has_failed = !exit.status.is_ok() && !self.process.is_stopping() && !self.has_exited_at_start;
-        let is_unheard = self.phase.lacks_request() || matches!(self.phase, Phase::ReadingRest(..));
-        if has_failed && is_unheard {
-            let how = self.describe_exit(exit);
-            self.late_failure.on_failure(&how);
-        }
     }
 
     pub(super) fn describe_exit(&self, exit: Exit) -> String {

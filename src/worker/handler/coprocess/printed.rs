@@ -20,6 +20,10 @@ impl OutputTail {
         self.0.drain(..self.0.len().saturating_sub(BYTES_MAX));
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The last line that is not blank, in quotes.
     pub(super) fn last_line(&self) -> Option<String> {
         let mut lines = self.0.rsplit(|byte| *byte == b'\n');

@@ -54,17 +54,17 @@ fn run_with_silent_daemon(limit: Duration) {
 }
 
 #[test]
-fn a_daemon_that_keeps_writing_delays_the_end_only_briefly() {
+fn a_kept_daemon_that_keeps_writing_delays_the_end_only_briefly() {
     run_with_writing_daemon(LIMIT);
 }
 
 #[test(wide("real time"))]
-fn a_writing_daemon_delays_the_end_by_less_than_four_seconds() {
+fn a_kept_writing_daemon_delays_the_end_by_less_than_four_seconds() {
     run_with_writing_daemon(Duration::from_secs(4));
 }
 
 fn run_with_writing_daemon(limit: Duration) {
-    let bench = Bench::shell("yes & echo hi").run();
+    let bench = Bench::shell("ZHIT_KEEP=1 yes & echo hi").run();
     assert_eq!(bench.status(), Status::Ok);
     assert!(bench.elapsed() < limit, "{:?}", bench.elapsed());
 }

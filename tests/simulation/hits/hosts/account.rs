@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use zhit_core::Exit;
-use zhit_core::session::describe;
+use zhit_core::session::{Outcome, describe};
 
 use super::client::Client;
 use super::judge::Case;
@@ -17,7 +17,7 @@ pub(super) fn last_words(client: &Client) -> Option<(Exit, String)> {
     match client.ended_by {
         Some(Signal::Kill) => None,
         Some(Signal::Interrupt) => Some((Exit::Lost, describe::interruption(session)?)),
-        None if client.is_released => None,
+        None if client.is_released && session.outcome() == Some(&Outcome::Abandoned) => None,
         None => describe::ending(session, Path::new("socket"), &"start one", "zhit"),
     }
 }
@@ -56,6 +56,11 @@ impl Case<'_> {
                 Some((numbers, claim)) => {
                     self.check_ran(numbers.clone(), &claim)?;
                     admitted.extend(numbers);
+                }
+                None if statement.starts_with("its requests ran") => {
+                    let has_all = self.client.replies.len() == self.client.plan.requests.len();
+                    self.check(has_all, "H6: if its requests ran, a client has all its replies")?;
+                    admitted.extend(self.own_runs.iter().map(|run| run.seq));
                 }
                 None => self.check_statement(statement)?,
             }

@@ -48,6 +48,10 @@ pub(super) struct Books {
     pub(super) ended_at: BTreeMap<(usize, HitKey), Moment>,
     /// The Hits whose handlers have crashed.
     pub(super) crashed: BTreeSet<HitKey>,
+    /// When a slot asked the program of each Hit to exit, because the Hit was over.
+    pub(super) retired_at: BTreeMap<HitKey, Moment>,
+    /// When the program of each Hit exited after its last request, and whether it had saved its work.
+    pub(super) exits: BTreeMap<HitKey, (Moment, bool)>,
     /// The clients whose processes have exited.
     pub(super) exited: BTreeSet<usize>,
     /// The Hits that a broker has ended for an operator.

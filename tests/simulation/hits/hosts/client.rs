@@ -60,6 +60,7 @@ impl Client {
                 Usage::Open | Usage::Hit => Leave::Detach,
                 Usage::Hold => Leave::Hold,
             },
+            awaits_exit: !plan.is_caller,
             process: is_watched.then_some(process),
             hosts: Hosts {
                 here: plan.home.map_or_else(|| "web".to_owned(), name),
@@ -128,8 +129,10 @@ impl Client {
         {
             self.ended_by = Some(signal);
         }
-        if self.ended_by.is_some() || self.is_released {
+        if self.ended_by.is_some() {
             self.session.abandon(&mut out);
+        } else if self.is_released && self.session.is_holder() {
+            self.session.release(now, &mut out);
         } else {
             self.session.on_tick(now, &mut out);
             self.session.check_invariants();

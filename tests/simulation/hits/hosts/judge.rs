@@ -57,12 +57,15 @@ impl<'a> Case<'a> {
         self.check_runs()?;
         self.check_ledger()?;
         self.check_account()?;
+        self.check_program_exit()?;
         if self.plan.trouble != Trouble::Deaths {
             self.check_knowledge(operator)?;
             self.check_end_of_hit()?;
         }
         self.check_outcome()?;
         Ok(match self.outcome {
+            Outcome::ProgramFailed(_) => "program failed",
+            Outcome::Lost(Lost::ExitUnknown(_)) => "exit unknown",
             _ if self.is_done() => "done",
             _ if self.client.ended_by.is_some() => "signal",
             Outcome::Deadline => "deadline",
@@ -98,8 +101,11 @@ impl<'a> Case<'a> {
         self.ended_at.since(self.client.plan.starts_at)
     }
 
+    /// Whether the client has seen its Hit through, even if the program then failed.
     fn is_done(&self) -> bool {
-        *self.outcome == Outcome::Done || (self.client.is_released && *self.outcome == Outcome::Abandoned)
+        let is_released = self.client.is_released && self.client.ended_by.is_none();
+        matches!(self.outcome, Outcome::Done | Outcome::ProgramFailed(_))
+            || (is_released && *self.outcome == Outcome::Abandoned)
     }
 
     const fn has_no_slot(&self) -> bool {
@@ -175,6 +181,27 @@ impl<'a> Case<'a> {
         self.check(has_all || !self.is_done(), "a client that succeeds has all its replies")
     }
 
+    /// Checks that a client that ends a Hit knows what became of its program's work.
+    fn check_program_exit(&self) -> Verdict {
+        let plan = &self.client.plan;
+        let ends_hit = matches!(plan.usage, Usage::Own | Usage::Hold | Usage::Close) && !plan.is_caller;
+        let has_program = self.plan.exit_max.is_some() && !self.runs.is_empty();
+        let exit = self.books.exits.get(&plan.key);
+        let has_saved = exit.is_some_and(|(at, has_saved)| *has_saved && *at <= self.ended_at);
+        match self.outcome {
+            Outcome::ProgramFailed(_) => {
+                let has_failed =
+                    exit.is_some_and(|(_, has_saved)| !has_saved) || self.books.crashed.contains(&plan.key);
+                self.check(has_failed, "H6: a client blames only a program that has failed")
+            }
+            _ if self.is_done() && ends_hit && has_program => self.check(
+                has_saved,
+                "H6: a client succeeds only after its program has saved its work",
+            ),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that the client and the operator learn whatever the slot or the broker knows.
     fn check_knowledge(&self, operator: Option<&Operator>) -> Verdict {
         // A client that gets no answer at all cannot learn anything.
@@ -206,7 +233,8 @@ impl<'a> Case<'a> {
         let (session, plan) = (&self.client.session, &self.client.plan);
         let has_ended_within = |span| {
             let until = self.ended_at.max(self.plan.heals_at) + span;
-            self.hit_ended_at().is_some_and(|at| at <= until)
+            let retired_at = self.books.retired_at.get(&plan.key).copied();
+            retired_at.or_else(|| self.hit_ended_at()).is_some_and(|at| at <= until)
         };
         match plan.usage {
             Usage::Close if self.is_done() => {
@@ -252,8 +280,11 @@ impl<'a> Case<'a> {
                 let has_waited_enough = plan.wait.is_some_and(|wait| wait <= took.min(TTL));
                 let is_unanswered = matches!(self.outcome, Outcome::Lost(Lost::Unconfirmed | Lost::NoDirect(Some(_))));
                 let has_given_up = has_waited_enough && (self.has_no_slot() || is_unanswered);
-                let is_close_unconfirmed =
-                    *self.outcome == Outcome::Lost(Lost::CloseUnconfirmed) && took >= INTERVAL * LIVENESS;
+                let is_unconfirmed = matches!(
+                    self.outcome,
+                    Outcome::Lost(Lost::CloseUnconfirmed | Lost::ExitUnknown(None))
+                );
+                let is_close_unconfirmed = plan.usage == Usage::Close && is_unconfirmed && took >= INTERVAL * LIVENESS;
                 self.check(
                     is_done || has_given_up || is_close_unconfirmed || self.has_excuse(),
                     "if nothing dies and no limit is reached, no Hit is lost",
@@ -261,11 +292,13 @@ impl<'a> Case<'a> {
             }
             Trouble::StoppedWorker => {
                 let is_late = *self.outcome == Outcome::Deadline && plan.timeout.is_some_and(|timeout| timeout <= took);
+                // Rule H6: once a client has all its replies, it waits only so long for a silent slot.
+                let is_exit_unknown = *self.outcome == Outcome::Lost(Lost::ExitUnknown(None));
                 // `--close` must not hang, and `--route direct` has its own limit.
                 let may_give_up =
                     plan.usage == Usage::Close || matches!(self.outcome, Outcome::Lost(Lost::NoDirect(Some(_))));
                 self.check(
-                    is_done || is_late || may_give_up || self.has_excuse(),
+                    is_done || is_late || may_give_up || is_exit_unknown || self.has_excuse(),
                     "N6: a Hit waits for its stopped worker until its deadline",
                 )
             }

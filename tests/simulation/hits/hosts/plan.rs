@@ -114,6 +114,8 @@ pub(super) struct Plan {
     pub(super) close_faults: f64,
     /// The chance in percent that a handler crashes instead of answering, which ends its Hit.
     pub(super) crashes: f64,
+    /// If set, one program serves each Hit, and takes up to this long to save its work afterwards.
+    pub(super) exit_max: Option<Duration>,
     pub(super) do_workers_die: bool,
     /// From this time on, a firewall permanently drops all direct-route traffic between machines.
     pub(super) firewall_at: Option<Moment>,
@@ -237,6 +239,7 @@ impl Plan {
             stalls: faults * rng.pick(&[(2, 0.0), (2, 2.0), (1, 10.0)]),
             close_faults: 0.0,
             crashes: 0.0,
+            exit_max: None,
             do_workers_die: false,
             firewall_at: None,
             heals_at: READY + Duration::from_secs(seconds),
@@ -268,6 +271,17 @@ impl Plan {
         plan
     }
 
+    /// Like `with_every_usage`, but each Hit has a program that ends with it, and may fail to save its work.
+    pub(super) fn with_programs(seed: u64) -> Self {
+        let mut rng = Rng::of([seed, 8, 14]);
+        // The longest time exceeds the silence after which a closing client gives up.
+        let exit_max_ms = rng.pick(&[(3, 50), (3, 2000), (1, 20_000)]);
+        Self {
+            exit_max: Some(Duration::from_millis(exit_max_ms)),
+            ..Self::with_every_usage(seed)
+        }
+    }
+
     /// Unplugs one host while callers arrive. They are all on the first host, which has no worker.
     pub(super) fn with_unplugged_host(seed: u64) -> Self {
         let mut rng = Rng::of([seed, 8, 8]);
@@ -294,6 +308,7 @@ impl Plan {
             stalls: 0.0,
             close_faults: 0.0,
             crashes: 0.0,
+            exit_max: None,
             do_workers_die: false,
             firewall_at: None,
             heals_at: at,

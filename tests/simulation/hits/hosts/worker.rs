@@ -1,7 +1,8 @@
-//! The worker of a host. Its handlers echo each request, or crash.
+//! The worker of a host. Its handlers echo each request, or crash. A handler that serves a whole Hit saves its
+//! work when it exits, or fails to.
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Channel, LastHit, Register};
+use zhit_core::protocol::message::{Channel, ExitVerdict, LastHit, ProgramExit, Register};
 use zhit_core::protocol::{Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
 use zhit_core::slot::{Action, End as HandlerEnd, NextHandler, Slot};
 use zhit_core::state::{SlotState, Step, WorkerState};
@@ -9,6 +10,9 @@ use zhit_core::state::{SlotState, Step, WorkerState};
 use super::books::{Books, Request, Run};
 use super::network::{End, Line, Network, Process, line_of};
 use super::plan::{POOL, START};
+
+/// The chance in percent that a program fails to save its work.
+const FAILED_SAVES: f64 = 30.0;
 
 /// The index of the slot that listens at this endpoint.
 pub(super) fn slot_of(endpoint: &str) -> usize {
@@ -26,6 +30,8 @@ struct Thread {
     last: Option<LastHit>,
     /// The running request, and when its handler ends.
     work: Option<(Request, Moment)>,
+    /// When the program of a Hit that is over exits.
+    exits_at: Option<Moment>,
     /// The client whose process the slot is watching.
     watched: Option<usize>,
 }
@@ -54,17 +60,20 @@ impl Worker {
             slots,
             ..Register::default()
         };
+        let reports_exit = network.plan.exit_max.is_some();
         let mut connect = || network.connect(Process::Worker(host), host, true);
         let thread = |number| {
             let index = number as usize - 1;
             let mut slot = Slot::new(registration(number), INTERVAL, LIVENESS);
             slot.set_endpoints(vec![format!("ipc://{index}"), format!("tcp://{index}")]);
+            slot.set_reports_exit(reports_exit);
             Thread {
                 place: (host, index),
                 slot,
                 lines: vec![connect()],
                 last: None,
                 work: None,
+                exits_at: None,
                 watched: None,
             }
         };
@@ -140,6 +149,9 @@ impl Thread {
         if let Some((request, _)) = self.work.take_if(|(_, until)| *until <= now) {
             self.end_request(network, books, request);
         }
+        if self.exits_at.take_if(|at| *at <= now).is_some() {
+            self.exit_program(network, books);
+        }
         if self.watched.take_if(|client| books.exited.contains(client)).is_some()
             && let Some(hit) = self.slot.hit()
         {
@@ -155,15 +167,42 @@ impl Thread {
         let end = if crashes > 0.0 && network.rng.chance(crashes) {
             network.note(Process::Worker(self.place.0), "handler crashes");
             books.crashed.insert(hit.key());
+            hit.on_program_exit(ProgramExit {
+                verdict: ExitVerdict::Failed,
+                note: "its program crashed".to_owned(),
+            });
             HandlerEnd {
                 reply: None,
                 next: NextHandler::Nothing("its program crashed".to_owned()),
             }
         } else {
             hit.on_output(Channel::Body, request.to_bytes());
-            HandlerEnd::replied((Status::Ok, String::new()))
+            let has_program = network.plan.exit_max.is_some();
+            HandlerEnd {
+                reply: Some((Status::Ok, String::new())),
+                next: if has_program {
+                    NextHandler::Same
+                } else {
+                    NextHandler::New
+                },
+            }
         };
         hit.on_end(network.now, end, &mut out);
+        self.perform(network, books, out);
+    }
+
+    fn exit_program(&mut self, network: &mut Network, books: &mut Books) {
+        let (hit, mut out) = (self.slot.hit().expect("a program has a Hit"), Vec::new());
+        let has_saved = !network.rng.chance(FAILED_SAVES);
+        books.exits.insert(hit.key(), (network.now, has_saved));
+        if !has_saved {
+            hit.on_program_exit(ProgramExit {
+                verdict: ExitVerdict::Failed,
+                note: "its program could not save".to_owned(),
+            });
+        }
+        let next = NextHandler::Nothing("its program exited".to_owned());
+        hit.on_end(network.now, HandlerEnd { reply: None, next }, &mut out);
         self.perform(network, books, out);
     }
 
@@ -224,6 +263,12 @@ impl Thread {
                 }
                 Action::Start { seq, .. } => self.start_request(network, books, seq),
                 Action::Stop => self.work = self.work.map(|(request, _)| (request, network.now)),
+                Action::Retire => {
+                    let key = self.slot.serving().expect("a program has a Hit").key;
+                    books.retired_at.insert(key, network.now);
+                    let longest = network.plan.exit_max.expect("only a program outlasts its request");
+                    self.exits_at = Some(network.now + network.rng.micros(0..longest.as_micros() as u64));
+                }
                 // Each machine has its own PID namespace, so a slot can watch only local clients.
                 Action::Watch(process) if process.namespace as usize == host => {
                     if let Some(hit) = self.slot.hit() {

@@ -14,6 +14,7 @@ fn closed() -> Closed {
         started: 3,
         answered: 2,
         note: CAUSE.to_owned(),
+        exit: None,
     }
 }
 

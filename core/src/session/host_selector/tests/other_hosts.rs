@@ -377,6 +377,7 @@ fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
             started: 0,
             answered: 0,
             note: String::new(),
+            exit: None,
         })
     };
     for attach in [Attach(1), current] {

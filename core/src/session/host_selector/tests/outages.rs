@@ -207,6 +207,7 @@ fn a_session_asks_only_the_host_of_its_key_for_another_slot() {
         started: 0,
         answered: 0,
         note: String::new(),
+        exit: None,
     }));
     let again = open(&mut bench);
     assert_eq!(bench.hit.host(), Some("beta"));
