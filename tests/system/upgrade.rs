@@ -255,7 +255,7 @@ fn either_release_cancels_a_broadcast_on_the_other(old: &str) {
         let id = host.wait_for_file("id");
         host.zhit(&["broadcast", "--cancel", id.trim()]).run().code(0);
         host.wait_for_file("stopped");
-        running.wait().code(1).says("1 cancelled");
+        running.wait().code(1).says("0 ok + 1 failed");
         host.stop();
     }
 }
