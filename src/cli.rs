@@ -233,9 +233,9 @@ enum CommandArgs {
     Worker(Box<worker::WorkerArgs>),
     /// Send requests to a slot and print the replies
     ///
-    /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the rest still run, unless
-    /// you pass --fail-fast. By default, the worker runs its program once per request. With --request-end, --framing or
-    /// --server, one process serves the whole Hit.
+    /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the rest don't run, unless
+    /// you pass --no-fail-fast. By default, the worker runs its program once per request. With --request-end, --framing
+    /// or --server, one process serves the whole Hit.
     ///
     /// Only replies go to stdout. The reply to stdin is printed unchanged. Replies to arguments and lines end with a
     /// newline.

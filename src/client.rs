@@ -9,7 +9,6 @@ mod meter;
 mod mode;
 mod options;
 mod output;
-mod pace;
 mod printer;
 mod replay;
 mod report;

@@ -128,6 +128,8 @@ pub struct Config {
     /// Whether the client waits for a program that ends with the Hit (rule H6). A socket's caller has already left by
     /// then.
     pub awaits_exit: bool,
+    /// Whether no request may run after one has failed (rule S6).
+    pub fails_fast: bool,
 }
 
 impl Default for Config {
@@ -154,6 +156,7 @@ impl Default for Config {
             counts_from_one: false,
             has_one_request: false,
             awaits_exit: false,
+            fails_fast: false,
         }
     }
 }
@@ -453,7 +456,7 @@ impl Session {
             return *ledger;
         }
         let answered = self.answered();
-        let last_sent = self.exchange.requests.last_sent();
+        let last_sent = self.exchange.requests.last_sent().min(self.written());
         let maybe = if self.may_have_run() {
             // If the server speaks first, any message after OPENED starts the first request, without a byte of it.
             let starts_empty = self.config.server_speaks_first && !is_planted(Bug::EmptyRequestUnsent);

@@ -437,6 +437,7 @@ impl Slot {
             takes_late: true,
             takes_origin: true,
             server_speaks_first: open.server_speaks_first,
+            fails_fast: open.fails_fast,
             ..Opened::default()
         })
     }

@@ -41,6 +41,9 @@ const LOCAL: &str = "Without a worker";
 /// if the required flag conflicts with another one on the command line.
 const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 
+/// Flags with which the client sends no series of the user's requests that a failure could stop.
+const WITHOUT_SERIES: [&str; 6] = ["replay", "hold", "open", "close", "call", "methods"];
+
 /// Flags that concern only requests and replies, which `--hold`, `--open` and `--close` do not have.
 const OF_REQUESTS: [&str; 4] = ["timeout", "route", "format", "json"];
 
@@ -59,12 +62,14 @@ pub(super) struct ClientArgs {
     /// bytes pass unchanged, even a carriage return. Input with a UTF-16 mark is refused.
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
-    /// Send no more requests after one has failed
+    /// Run no more requests after one has failed [default, unless you type --lines at a terminal]
     ///
-    /// Each request waits for the previous reply, instead of being sent ahead. zhit reports which requests never ran,
-    /// and leaves the Hit as usual. With --hold or --open, give this flag to the clients that send the requests.
-    #[arg(long, conflicts_with_all = ["replay", "hold", "open", "close", "call", "methods"])]
+    /// zhit reports which requests never ran, and leaves the Hit as usual. In a shared Hit, later commands still run.
+    #[arg(hide_short_help = true, long, conflicts_with_all = WITHOUT_SERIES)]
     fail_fast: bool,
+    /// Run the remaining requests even after one has failed or timed out
+    #[arg(long, overrides_with = "fail_fast", conflicts_with_all = WITHOUT_SERIES)]
+    no_fail_fast: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
     /// The exit code is 1 if a reply differs, if the recording is incomplete, or if the request that crashed or hung
@@ -283,6 +288,12 @@ pub(super) fn options(
     } else {
         plain_input(args.requests, args.lines, stdin_is_terminal)?
     };
+    let is_script = match &input {
+        Input::Arguments(requests) => requests.len() > 1,
+        Input::Lines => !stdin_is_terminal,
+        Input::Stdin | Input::Replay(_) | Input::Call(_) => false,
+    };
+    hit.fails_fast = (is_script && !args.no_fail_fast) || (args.fail_fast && input == Input::Lines);
     let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,
@@ -299,7 +310,6 @@ pub(super) fn options(
         socket,
         forwards_exit_status: args.exit_status,
         own_timeout: args.hits.timeout,
-        fails_fast: args.fail_fast,
         input,
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,

@@ -12,8 +12,7 @@ use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use zhit_core::session::{Session, describe};
 
 use super::byte_order_mark::{IsUtf16, MarkFilter};
-use super::meter::Meter;
-use super::pace::{NextRequest, Pace};
+use super::meter::{Meter, rest_of_file};
 use crate::client::Input;
 use crate::os::PipeWidener;
 
@@ -34,6 +33,8 @@ enum Stdin {
     Replaced,
     /// Stdin has ended, or is not used.
     Done,
+    /// A request has failed, and the rest were dropped.
+    Dropped,
 }
 
 /// The requests of a client.
@@ -44,16 +45,19 @@ pub(super) struct Source {
     stdin: Stdin,
     /// Whether the last request in `parts` is incomplete.
     is_mid_request: bool,
+    has_used_stdin: bool,
     mark_filter: MarkFilter,
     widener: PipeWidener,
     pub(super) meter: Meter,
-    pub(super) pace: Pace,
 }
 
 impl Source {
     /// Takes the requests from the input that was chosen on the command line.
-    pub(super) fn new(input: &mut Input, pace: Pace, widens_pipe: bool) -> Self {
+    pub(super) fn new(input: &mut Input, widens_pipe: bool) -> Self {
         let meter = Meter::new(input);
+        // An argument such as `:=@-` was read with the command line. It opened stdin anew, which moves no file's offset.
+        let has_argument_from_stdin =
+            input.reads_stdin() && matches!(input, Input::Call(call) if !call.arguments.has_stream);
         let (arguments, stdin) = match input {
             Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
             Input::Lines => (Vec::new(), Stdin::Lines),
@@ -64,10 +68,10 @@ impl Source {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
             stdin,
             is_mid_request: stdin == Stdin::Whole,
+            has_used_stdin: has_argument_from_stdin && rest_of_file().is_none(),
             mark_filter: MarkFilter::new(),
             widener: PipeWidener::new(widens_pipe),
             meter,
-            pace,
         }
     }
 
@@ -113,9 +117,7 @@ impl Source {
             session.complete();
         }
         let mut written = 0;
-        while self.pace.next_request() == NextRequest::Send
-            && let Some((bytes, is_last)) = self.parts.front_mut()
-        {
+        while let Some((bytes, is_last)) = self.parts.front_mut() {
             let before = bytes.len();
             let is_written = session.write_part(now, bytes, *is_last);
             let count = (before - bytes.len()) as u64;
@@ -123,9 +125,6 @@ impl Source {
             self.meter.on_sent(count, is_written && *is_last);
             if !is_written {
                 break;
-            }
-            if *is_last {
-                self.pace.on_sent();
             }
             self.parts.pop_front();
         }
@@ -135,31 +134,38 @@ impl Source {
         written
     }
 
-    /// Drops the remaining requests once `--fail-fast` has seen a failure. Returns a message that names them.
-    pub(super) fn stop_after_failure(&mut self, session: &mut Session) -> Option<String> {
-        let NextRequest::StopAfter(failed) = self.pace.next_request() else {
+    /// Drops the remaining requests once a failure has stopped the session, and its reply has been printed. Returns a
+    /// message that names them.
+    pub(super) fn stop_after_failure(&mut self, session: &Session) -> Option<String> {
+        let failed = session.failed_request()?;
+        if self.stdin == Stdin::Dropped || session.buffered().unread.pieces > 0 {
             return None;
-        };
+        }
         let next = failed + 1;
-        let complete = self.parts.iter().filter(|(_, is_last)| *is_last).count() as u64;
-        let begun = complete + u64::from(self.parts.back().is_some_and(|(_, is_last)| !is_last));
-        let unsent = match (self.stdin, begun) {
-            (Stdin::Done, _) => describe::requests(next, failed + complete, "never ran")?,
+        let unwritten = self.parts.drain(..).filter(|(_, is_last)| *is_last).count() as u64;
+        let last_complete = session.seq() - 1 + unwritten;
+        let last_begun = last_complete + u64::from(self.is_mid_request);
+        let dropped = match std::mem::replace(&mut self.stdin, Stdin::Dropped) {
+            Stdin::Done => describe::requests(next, last_complete, "never ran")?,
             // Only reading on would show whether stdin has more lines, and that could take forever.
-            (Stdin::Lines, 0) => "stopped reading stdin".to_owned(),
-            (Stdin::Lines, 1) => format!("stopped reading stdin, and request {next} never ran"),
+            _ if last_begun < next => "stopped reading stdin".to_owned(),
+            _ if last_begun == next => format!("stopped reading stdin, and request {next} never ran"),
             _ => format!("request {next} and later never ran"),
         };
-        self.parts.clear();
-        self.stdin = Stdin::Done;
-        session.complete();
-        Some(format!("{unsent}, because request {failed} failed (--fail-fast)"))
+        Some(format!(
+            "{dropped}, because request {failed} failed; to continue after a failure, pass --no-fail-fast"
+        ))
     }
 
-    /// Whether to read stdin now.
+    /// Whether to read stdin now. A client that gets no slot leaves it unread, so that a script can retry.
     pub(super) fn should_read_stdin(&self, session: &Session) -> bool {
-        let has_room = || session.room().is_some_and(|room| room >= READ_ROOM_MIN);
-        matches!(self.stdin, Stdin::Lines | Stdin::Whole | Stdin::Stream) && self.parts.is_empty() && has_room()
+        let is_wanted = matches!(self.stdin, Stdin::Lines | Stdin::Whole | Stdin::Stream) && self.parts.is_empty();
+        is_wanted && session.is_open() && session.room().is_some_and(|room| room >= READ_ROOM_MIN)
+    }
+
+    /// Whether a retry would miss a part of stdin.
+    pub(super) const fn has_used_stdin(&self) -> bool {
+        self.has_used_stdin
     }
 
     /// Reads from stdin once. Returns an empty block at its end, and `None` if nothing was available after all.
@@ -182,6 +188,7 @@ impl Source {
     /// Queues the requests in a block that [`read_stdin`](Self::read_stdin) has returned.
     pub(super) fn on_read(&mut self, mut block: Bytes) -> Result<(), IsUtf16> {
         let has_ended = block.is_empty();
+        self.has_used_stdin |= !has_ended;
         if self.stdin == Stdin::Lines {
             block = self.mark_filter.on_read(block)?;
             while let Some(length) = memchr::memchr(b'\n', &block) {

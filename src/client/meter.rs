@@ -73,7 +73,7 @@ impl Meter {
 }
 
 /// The number of bytes left to read from stdin, if it is a file.
-fn rest_of_file() -> Option<u64> {
+pub(super) fn rest_of_file() -> Option<u64> {
     let stat = fstat(stdin())
         .ok()
         .filter(|stat| FileType::from_raw_mode(stat.st_mode).is_file())?;

@@ -128,8 +128,6 @@ pub struct ClientOptions {
     pub socket: Option<PoolSocket>,
     /// Whether to exit with the program's code (`--exit-status`).
     pub forwards_exit_status: bool,
-    /// Whether to send no request after one has failed.
-    pub fails_fast: bool,
     /// The value of `--timeout`, as opposed to a default from the layout.
     pub own_timeout: Option<Duration>,
     /// The requests.

@@ -16,7 +16,6 @@ use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::mode::{Hold, Mode};
 use super::output::Sink;
-use super::pace::Pace;
 use super::{exit_status, report};
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
@@ -100,7 +99,7 @@ impl Client {
             Input::Call(call) => call.constructor.is_none(),
             Input::Lines | Input::Replay(_) => false,
         };
-        let source = Source::new(&mut options.input, Pace::new(options.fails_fast), options.widens_pipes);
+        let source = Source::new(&mut options.input, options.widens_pipes);
         let mut mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
         let mut started_at = clock::now();
         if let Some(printer) = mode.printer() {
@@ -220,7 +219,7 @@ impl Client {
 
     /// Leaves the Hit before the first request, and cleanly, so that the next client can use it.
     fn refuse(&mut self, why: String) {
-        self.source = Source::new(&mut Input::Arguments(Vec::new()), Pace::default(), false);
+        self.source = Source::new(&mut Input::Arguments(Vec::new()), false);
         self.mode = Mode::Refused(why);
     }
 
@@ -281,7 +280,14 @@ impl Client {
             });
             return Ok(None);
         }
-        self.mode.finish(&self.driver, &mut self.broker).map(Some)
+        let exit = self.mode.finish(&self.driver, &mut self.broker)?;
+        let has_no_slot = matches!(session.outcome(), Some(Outcome::NoSlot(_) | Outcome::NoBroker));
+        if has_no_slot && self.source.has_used_stdin() {
+            // The usual exit codes would promise that the same command can be repeated.
+            report::print_error(&"nothing ran, but stdin is used up; to retry, supply the input again");
+            return Ok(Some(Exit::Lost));
+        }
+        Ok(Some(exit))
     }
 
     /// Passes replies to the writer for as long as it has room.
@@ -297,8 +303,7 @@ impl Client {
             let length = piece.bytes.len() as u64;
             session.consumed(length, piece.end.is_some());
             self.sink.bar.received(length);
-            if let Some(status) = piece.end {
-                self.source.pace.on_answer(piece.seq, status);
+            if piece.end.is_some() {
                 self.source.meter.on_answer();
             }
             self.mode.on_piece(now, piece, session, &mut self.sink)?;
@@ -325,7 +330,7 @@ impl Client {
         }
         let written = self.mode.send(clock::now(), &mut self.source, &mut self.driver.session);
         self.sink.bar.sent(written);
-        if let Some(unsent) = self.source.stop_after_failure(&mut self.driver.session) {
+        if let Some(unsent) = self.source.stop_after_failure(&self.driver.session) {
             self.say(&unsent);
         }
     }

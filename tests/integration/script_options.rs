@@ -1,4 +1,4 @@
-//! The options for unattended scripts: `client --fail-fast`, `broadcast --quiet` and `--no-names`, and `ping --pool`.
+//! The options for unattended scripts: `client --no-fail-fast`, `broadcast --quiet` and `--no-names`, and `ping --pool`.
 
 use std::fs;
 use std::io::Write as _;
@@ -23,20 +23,20 @@ fn take_log(host: &Host) -> String {
 }
 
 #[test(wide("CPU time"))]
-fn fail_fast_sends_nothing_after_a_failure() {
+fn nothing_runs_after_a_failure() {
     let host = Host::with_script(1, &[], LOGGER);
     for route in ["broker", "direct"] {
-        let client = format!("zhit client --wait 2m --fail-fast --route {route}");
-        sh(&host, &format!("{client} a bad c d"))
-            .code(1)
-            .says("requests 3 to 4 never ran, because request 2 failed (--fail-fast)\n");
+        let client = format!("zhit client --wait 2m --route {route}");
+        sh(&host, &format!("{client} a bad c d")).code(1).says(
+            "requests 3 to 4 never ran, because request 2 failed; to continue after a failure, pass --no-fail-fast\n",
+        );
         assert_eq!(take_log(&host), "a bad");
 
         // The input never ends, and the failure arrives before its request is complete.
         let input = r"printf 'a\nbad'; head -c 9000000 /dev/zero; yes";
         sh(&host, &format!("({input}) | {client} --lines --exit-status"))
             .code(9)
-            .says("request 3 and later never ran");
+            .says("stopped reading stdin, because request 2 failed");
         assert_eq!(take_log(&host), "a bad");
 
         sh(&host, &format!(r"printf 'a\nb\nc' | {client} --lines"))
@@ -48,13 +48,13 @@ fn fail_fast_sends_nothing_after_a_failure() {
         assert!(!last.stderr.contains("never ran"), "{}", last.stderr);
         assert_eq!(take_log(&host), "a bad");
 
-        let commands = format!("{client} a; {client} bad c || {client} d");
-        sh(&host, &format!("zhit client --wait 2m --hold -- sh -c '{commands}'"))
-            .code(0)
-            .says("request 3 never ran, because request 2 failed");
+        let commands = format!("{client} a bad c || {client} d");
+        let held = sh(&host, &format!("zhit client --wait 2m --hold -- sh -c '{commands}'"));
+        let held = held.code(0).says("request 3 never ran, because request 2 failed");
+        assert!(!held.stderr.contains("previous client"), "{}", held.stderr);
         assert_eq!(take_log(&host), "a bad d");
     }
-    host.patient_client(&["bad", "b"]).run().code(1);
+    host.patient_client(&["--no-fail-fast", "bad", "b"]).run().code(1);
     assert_eq!(take_log(&host), "bad b");
     host.stop();
 }
@@ -67,11 +67,27 @@ fn fail_fast_mentions_only_the_lines_that_it_has_seen() {
         ("bad\nb\n", "stopped reading stdin, and request 2 never ran"),
         ("bad\nb\nc", "request 2 and later never ran"),
     ] {
-        let mut client = host.patient_client(&["--fail-fast", "--lines"]).hold_stdin().start();
+        let mut client = host.patient_client(&["--lines"]).hold_stdin().start();
         client.stdin.as_mut().unwrap().write_all(input.as_bytes()).unwrap();
-        let message = format!("zhit: client: {unsent}, because request 1 failed (--fail-fast)\n");
+        let message = format!("zhit: client: {unsent}, because request 1 failed;");
         client.wait().code(1).says(&message);
     }
+    host.stop();
+}
+
+#[test]
+fn a_client_without_a_slot_leaves_stdin_unread_or_exits_with_6() {
+    let host = Host::serving(1, &["--builtin", "echo"]);
+    let then_rest = |flags: &str| {
+        let script = format!("echo 1 | {{ zhit client --pool absent --wait 300ms {flags}; echo exit $?; cat; }}");
+        sh(&host, &script).code(0)
+    };
+    for flags in ["", "--lines", "--call f @-"] {
+        then_rest(flags).wrote("exit 5\n1\n");
+    }
+    then_rest("--call f :=@-")
+        .wrote("exit 6\n")
+        .says("nothing ran, but stdin is used up");
     host.stop();
 }
 

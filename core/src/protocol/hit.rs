@@ -76,6 +76,9 @@ pub struct Opened {
     /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the origin of its client.
     #[cbor(n(13), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
     pub takes_origin: bool,
+    /// Confirms that the slot starts none of this client's requests after one of them has failed (rule S6).
+    #[cbor(n(14), skip_if = "fields::is_default")]
+    pub fails_fast: bool,
     /// The Hit's program ends with it, and the slot will report a [`ProgramExit`] (rule H6).
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub reports_exit: bool,
@@ -159,6 +162,9 @@ pub struct Reattach {
     /// Whether the client acts for a socket caller (rule D1), like `is_socket_caller` in OPEN.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_listener: bool,
+    /// Like `fails_fast` in OPEN.
+    #[cbor(n(5), skip_if = "fields::is_default")]
+    pub fails_fast: bool,
 }
 
 /// OCCUPIED: another client uses the Hit.

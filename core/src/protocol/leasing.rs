@@ -160,6 +160,9 @@ pub struct Open {
     /// Set by the broker: how many times it has asked the slot again, because this lease was unanswered (rule E5).
     #[cbor(n(32), skip_if = "fields::is_default")]
     pub reminders: u32,
+    /// The slot must start none of this client's requests after one of them has failed (rule S6).
+    #[cbor(n(33), skip_if = "fields::is_default")]
+    pub fails_fast: bool,
 }
 
 /// How an OPEN relates to the earlier ones of its Hit.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::Session;
 use crate::protocol::limits::WINDOW_BYTES;
-use crate::protocol::message::{Channel, Left, Opened};
+use crate::protocol::message::{Channel, Left, Opened, Packet};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{BufferedData, Piece, Receiver, Sender};
 use crate::protocol::{Moment, Status};
 
@@ -29,6 +30,8 @@ pub(super) struct Exchange {
     pub(super) cancelled: (u64, Moment),
     /// The number of the last request that was stopped rather than just cancelled.
     pub(super) stopped: u64,
+    /// The request after whose failure no other runs (rule S6).
+    failed: Option<u64>,
 }
 
 impl Exchange {
@@ -44,6 +47,7 @@ impl Exchange {
             is_complete: false,
             cancelled: (0, Moment::ZERO),
             stopped: 0,
+            failed: None,
         }
     }
 
@@ -64,6 +68,17 @@ impl Exchange {
         };
         // This acknowledgement is the only way for the slot to learn this client's credit.
         self.replies.ack_within(now, Duration::ZERO);
+    }
+
+    /// Ends the requests if `packet`, which the stream has already received, completes the reply to a failed one.
+    pub(super) fn stop_at_failure(&mut self, packet: &Packet) {
+        let ends = packet.segments.iter().filter_map(|segment| segment.end);
+        // The stream has dropped whatever follows a gap.
+        let mut received = (packet.seq..self.replies.next().0).zip(ends);
+        if let Some((seq, _)) = received.find(|(_, status)| !status.is_ok()) {
+            self.failed.get_or_insert(seq);
+            self.is_complete = true;
+        }
     }
 
     /// Makes a cancellation due at once, because the old route may have lost it.
@@ -87,11 +102,26 @@ impl Session {
     /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new
     /// request can begin.
     pub fn room(&self) -> Option<usize> {
-        if self.exchange.is_complete || self.outcome().is_some() {
+        if self.exchange.is_complete || self.outcome().is_some() || self.must_await_reply() {
             None
         } else {
             self.exchange.requests.room()
         }
+    }
+
+    /// Rule S6: whether the next request must wait, because the slot might run it after a failure. Until its first
+    /// reply, the Hit may still start over in a slot that has confirmed nothing.
+    fn must_await_reply(&self) -> bool {
+        let is_confirmed = self.opened.as_ref().is_some_and(|opened| opened.fails_fast);
+        let has_reply = self.answered() >= self.exchange.first_seq;
+        let may_send_ahead = (is_confirmed && has_reply) || is_planted(Bug::SendsAheadUnconfirmed);
+        self.config.fails_fast && !may_send_ahead && self.is_outstanding() && !self.is_mid_request()
+    }
+
+    /// With [`fails_fast`](super::Config::fails_fast), the request that has failed. The later ones never run, even if
+    /// they were written.
+    pub const fn failed_request(&self) -> Option<u64> {
+        self.exchange.failed
     }
 
     /// Number of the current request, or of the next one.
@@ -177,9 +207,10 @@ impl Session {
         self.answered() < self.written()
     }
 
-    /// The last request that has started.
-    pub const fn written(&self) -> u64 {
-        self.seq() - !self.is_mid_request() as u64
+    /// The last request that was begun here and that the slot may run.
+    pub fn written(&self) -> u64 {
+        let begun = self.seq() - u64::from(!self.is_mid_request());
+        self.exchange.failed.map_or(begun, |failed| failed.min(begun))
     }
 
     /// The last request with a complete reply, or 0.

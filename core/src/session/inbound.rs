@@ -146,6 +146,9 @@ impl Session {
         if !data.packet.segments.is_empty() {
             requests.keep_beginning(false);
         }
+        if self.config.fails_fast {
+            self.exchange.stop_at_failure(&data.packet);
+        }
         if self.answered() > answered
             && let Some(hit) = self.phase.open_hit_mut()
         {

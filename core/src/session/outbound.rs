@@ -106,6 +106,7 @@ impl Session {
                     .then(|| self.config.label.clone()),
                 trace: self.config.trace,
                 is_listener: self.config.is_listener,
+                fails_fast: self.config.fails_fast,
             })
         };
         out.push((Route::Broker, message));
@@ -194,6 +195,7 @@ impl Session {
             trace: config.trace,
             origin: config.origin.clone(),
             server_speaks_first: config.server_speaks_first,
+            fails_fast: config.fails_fast,
             is_pinned: config.hosts.only.is_some(),
             starts_over: self.exchange.requests.has_beginning(),
             packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),

@@ -355,8 +355,10 @@ impl Hit {
         if !matches!(self.phase, Phase::Idle(NextHandler::New | NextHandler::Same)) {
             return;
         }
-        // The handler may have answered a request before it had read all of it. Drop the rest.
-        while let Some(piece) = self.requests.take_if(|piece| piece.seq <= self.started) {
+        // The handler may have answered a request before it had read all of it. Drop the rest, and after a failure
+        // whatever the client has sent ahead (rule S6).
+        let is_stopped = self.is_stopped_by_failure() && !is_planted(Bug::RunsAfterFailure);
+        while let Some(piece) = self.requests.take_if(|piece| is_stopped || piece.seq <= self.started) {
             self.requests.consumed(piece.bytes.len() as u64, piece.end.is_some());
         }
         if self.replies.room().is_none_or(|room| room < NOTE_BYTES_MAX) {
@@ -551,9 +553,7 @@ impl Hit {
             };
             self.replies.write(Channel::Note, status::note(&note).into(), None);
             self.replies.write(last_channel, Bytes::new(), Some(status));
-            if status == Status::Deadline && self.client.is_listener {
-                self.client.overdue = Some(Overdue::HandlerRuns);
-            }
+            self.client.on_reply_ended(status);
         }
         self.idle_since = now;
         self.answered = self.started;

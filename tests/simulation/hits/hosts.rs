@@ -95,6 +95,8 @@ fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
         Bug::IgnoresEarlierRequests,
         Bug::AcceptsOldAttach,
         Bug::StaysOnDeadRoute,
+        Bug::RunsAfterFailure,
+        Bug::SendsAheadUnconfirmed,
     ] {
         EVERY_USAGE.check_that_seeds_notice(bug);
     }

@@ -268,6 +268,7 @@ fn opening() -> Vec<Sample> {
         spare_ms: Some(450),
         is_repeat: true,
         reminders: 2,
+        fails_fast: true,
         ..one_shot.clone()
     };
     vec![
@@ -426,6 +427,7 @@ fn openings() -> Vec<Sample> {
             takes_trace: false,
         }),
         takes_origin: true,
+        fails_fast: true,
         reports_exit: true,
     };
     let attached = Opened {
@@ -568,6 +570,7 @@ fn life() -> Vec<Sample> {
                 label: Some("/orders".into()),
                 trace: TraceId([7; 16]),
                 is_listener: true,
+                fails_fast: true,
             }),
         ),
         sample(

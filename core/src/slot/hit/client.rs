@@ -12,7 +12,7 @@ use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Receiver, Sender, Violation};
 use crate::protocol::time::earliest;
-use crate::protocol::{Attach, Attempt, Message, Moment, Peer, TraceId};
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer, Status, TraceId};
 use crate::slot::{Action, Registration};
 use crate::state::Step;
 
@@ -51,6 +51,8 @@ pub(super) struct Client {
     pub(super) is_listener: bool,
     /// Set while that caller has to deal with a missed deadline (rule D1).
     pub(super) overdue: Option<Overdue>,
+    /// Set once a request of this client has failed.
+    has_failed: bool,
 }
 
 impl Client {
@@ -64,6 +66,14 @@ impl Client {
             has_come: false,
             is_listener,
             overdue: None,
+            has_failed: false,
+        }
+    }
+
+    pub(super) fn on_reply_ended(&mut self, status: Status) {
+        self.has_failed |= !status.is_ok();
+        if status == Status::Deadline && self.is_listener {
+            self.overdue = Some(Overdue::HandlerRuns);
         }
     }
 
@@ -78,6 +88,11 @@ impl Hit {
     /// Whether the client with this attach number is attached now (rule O8).
     pub(in crate::slot) fn is_attached(&self, attach: Attach) -> bool {
         self.opened.attach == attach && !self.client.has_left
+    }
+
+    /// Whether none of the client's further requests may start (rule S6).
+    pub(super) const fn is_stopped_by_failure(&self) -> bool {
+        self.opened.fails_fast && self.client.has_failed
     }
 
     /// Whether the client still has a copy of everything it sent, and would ask for another slot (rule O3).
@@ -270,6 +285,7 @@ impl Hit {
             self.opened.attach = reattach.attach;
             self.opened.client = reattach.client;
             self.opened.attempt = reattach.attempt;
+            self.opened.fails_fast = reattach.fails_fast;
             self.lease.timeout_ms = reattach.timeout_ms;
             self.lease.trace = reattach.trace;
             if let Some(label) = &reattach.label {
@@ -310,7 +326,14 @@ impl Hit {
             }
             request.left_input.get_or_insert(std::mem::take(&mut self.requests));
         }
-        self.opened.first_seq = (seq + u64::from(offset > 0)).max(self.started + 1);
+        // A client that has seen its failure knows that the later requests never ran, so their numbers are free again.
+        let knows_of_dropped = self.is_stopped_by_failure() && self.replies.is_all_acked();
+        let first_unsent = if knows_of_dropped {
+            0
+        } else {
+            seq + u64::from(offset > 0)
+        };
+        self.opened.first_seq = first_unsent.max(self.started + 1);
         self.requests = Receiver::new(self.opened.first_seq, WINDOW_BYTES, true);
         self.replies = Sender::new(self.opened.first_seq, 0);
     }

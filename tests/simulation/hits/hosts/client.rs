@@ -61,6 +61,7 @@ impl Client {
                 Usage::Hold => Leave::Hold,
             },
             awaits_exit: !plan.is_caller,
+            fails_fast: plan.fails_fast(),
             process: is_watched.then_some(process),
             hosts: Hosts {
                 here: plan.home.map_or_else(|| "web".to_owned(), name),

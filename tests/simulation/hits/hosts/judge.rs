@@ -12,7 +12,7 @@ use super::account::last_words;
 use super::books::{Books, Request, Run};
 use super::client::Client;
 use super::operator::Operator;
-use super::plan::{Plan, Trouble, Usage};
+use super::plan::{Plan, Trouble, Usage, fails};
 use crate::seeds::{BrokenPromise, Verdict, require};
 
 /// A caller that asked the unplugged host must have moved to another one within this time.
@@ -135,6 +135,14 @@ impl<'a> Case<'a> {
         })
     }
 
+    /// How many of its requests the client wants to run: all, or with `--fail-fast` those up to the first failure.
+    fn requests_to_run(&self) -> usize {
+        let (plan, client) = (&self.client.plan, self.index);
+        let stops_at = |index| plan.fails_fast() && fails(plan.key, Request { client, index });
+        let last = (0..plan.requests.len()).position(stops_at);
+        last.map_or(plan.requests.len(), |index| index + 1)
+    }
+
     fn check_runs(&self) -> Verdict {
         let indexes = self.own_runs.iter().map(|run| run.request.index);
         self.check(indexes.eq(0..self.own_runs.len()), "no request runs twice")?;
@@ -142,6 +150,10 @@ impl<'a> Case<'a> {
         self.check(
             is_one_series,
             "the requests of a Hit run in one slot, in the order of their numbers",
+        )?;
+        self.check(
+            self.own_runs.len() <= self.requests_to_run(),
+            "S6: with --fail-fast, no request runs after a failure",
         )?;
         let first = self.client.session.ledger().first;
         let is_numbered = |run: &Run| run.seq == first + run.request.index as u64;
@@ -177,7 +189,7 @@ impl<'a> Case<'a> {
             answered == self.client.replies.len() && answered <= started && (!is_exact || maybe == started),
             "exact numbers are exact",
         )?;
-        let has_all = answered == self.client.plan.requests.len();
+        let has_all = answered == self.requests_to_run();
         self.check(has_all || !self.is_done(), "a client that succeeds has all its replies")
     }
 

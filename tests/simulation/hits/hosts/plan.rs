@@ -8,6 +8,8 @@ use zhit_core::protocol::limits::TTL;
 use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{HitKey, Moment};
 
+use super::books::Request;
+
 pub(super) const HOSTS: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 pub(super) const POOL: &str = "default";
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
@@ -129,7 +131,22 @@ fn key(rng: &mut Rng) -> HitKey {
     HitKey::from_bytes((u128::from(rng.next()) << 64 | u128::from(rng.next())).to_be_bytes())
 }
 
+/// Whether the handler fails this request of this Hit. Choices like this one come from the random key, so that they
+/// shift no seed.
+pub(super) fn fails(key: HitKey, request: Request) -> bool {
+    (usize::from(key.as_bytes()[1]) + request.client + request.index).is_multiple_of(5)
+}
+
+/// Whether this host drops the fields of this Hit that the previous release does not know, as its broker would.
+pub(super) fn drops_new_fields(key: HitKey, host: usize) -> bool {
+    (usize::from(key.as_bytes()[2]) + host).is_multiple_of(3)
+}
+
 impl ClientPlan {
+    pub(super) fn fails_fast(&self) -> bool {
+        !self.is_caller && !self.key.as_bytes()[3].is_multiple_of(3)
+    }
+
     fn new(rng: &mut Rng, hosts: u64, trouble: Trouble) -> Self {
         let mut requests = vec![rng.millis(0..2000) * u32::from(rng.chance(40.0))];
         if rng.chance(30.0) {
