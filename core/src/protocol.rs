@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 mod broadcast;
+pub mod calls;
 mod codec;
 mod fields;
 pub mod head;

@@ -130,6 +130,8 @@ pub struct Config {
     pub awaits_exit: bool,
     /// Whether no request may run after one has failed (rule S6).
     pub fails_fast: bool,
+    /// Whether the client calls a method in a shared Hit, and [reports](Session::report_call) the result (rule H7).
+    pub makes_call: bool,
 }
 
 impl Default for Config {
@@ -157,6 +159,7 @@ impl Default for Config {
             has_one_request: false,
             awaits_exit: false,
             fails_fast: false,
+            makes_call: false,
         }
     }
 }
@@ -725,6 +728,12 @@ impl Session {
             reason,
             ack: self.exchange.replies.ack(),
             note: String::new(),
+            // The report may count on a `close` whose reply has not arrived.
+            calls: if self.is_finished() {
+                self.exchange.call_report
+            } else {
+                None
+            },
         };
         (self.route(), Message::Close(close))
     }

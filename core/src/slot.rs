@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::protocol::calls::Calls;
 use crate::protocol::head::Head;
 use crate::protocol::limits::{TTL, TTL_MAX};
 use crate::protocol::message::{
@@ -111,6 +112,8 @@ pub struct Slot {
     endpoints: Vec<String>,
     /// Whether the program of the next leased Hit ends with it, which OPENED announces (rule H6).
     reports_exit: bool,
+    /// Whether the handler is a server whose replies can be the results of calls (rule H7).
+    serves_methods: bool,
 }
 
 impl Slot {
@@ -125,7 +128,15 @@ impl Slot {
             ended_hits: VecDeque::new(),
             endpoints: Vec::new(),
             reports_exit: false,
+            serves_methods: false,
         }
+    }
+
+    /// Says whether the handler is a server that may have methods. Only then do the slot's Hits keep track of calls.
+    #[must_use]
+    pub const fn serving_methods(mut self, serves_methods: bool) -> Self {
+        self.serves_methods = serves_methods;
+        self
     }
 
     /// The numbers of its worker and of the slot.
@@ -438,6 +449,7 @@ impl Slot {
             takes_origin: true,
             server_speaks_first: open.server_speaks_first,
             fails_fast: open.fails_fast,
+            calls: (self.serves_methods && !open.is_socket_caller).then(Calls::default),
             ..Opened::default()
         })
     }

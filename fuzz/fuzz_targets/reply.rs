@@ -34,7 +34,7 @@ fn output(call: Call, format: Format, replies: &[u8], size: usize) -> Option<[Ve
         for part in reply.chunks(size) {
             conversation.on_bytes(Bytes::copy_from_slice(part)).ok()?;
         }
-        if conversation.on_end(Moment::ZERO, Status::Ok).ok()? == Step::Finish {
+        if matches!(conversation.on_end(Moment::ZERO, Status::Ok).ok()?, Step::Finish(_)) {
             break;
         }
     }

@@ -41,8 +41,8 @@ pub(super) struct CallArgs {
     object: Option<u64>,
     /// Close the instance of a shared Hit after this call
     ///
-    /// Otherwise, a Python context manager sees Lost when the Hit ends, and may roll back. A client with its own Hit
-    /// always closes the instance.
+    /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back. A client with
+    /// its own Hit always closes the instance, and so does --hold if its command and all calls succeed.
     #[arg(hide_short_help = true, long, conflicts_with_all = NO_CALL)]
     last: bool,
     /// Write the bytes that the method streams or returns to FILE

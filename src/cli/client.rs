@@ -153,8 +153,9 @@ struct HitUseArgs {
         help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit",
         long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe \
                      Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
-                     started. If the command succeeds but an interactive program then fails to exit cleanly, the code is 1. If the Hit \
-                     is lost or closed first, zhit stops the command and the programs that it started."
+                     started. If the Hit is lost or closed first, zhit stops the command and the programs that it started.\n\nIf the \
+                     command exits with 0 and no --call has failed, zhit closes the server's instance normally. Code 0 becomes 1 if \
+                     __exit__ raises or gets Lost, or if an interactive program fails to exit cleanly."
     )]
     #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], conflicts_with_all = OF_REQUESTS, requires = "requests")]
     hold: bool,
@@ -294,6 +295,7 @@ pub(super) fn options(
         Input::Stdin | Input::Replay(_) | Input::Call(_) => false,
     };
     hit.fails_fast = (is_script && !args.no_fail_fast) || (args.fail_fast && input == Input::Lines);
+    hit.makes_call = matches!(input, Input::Call(_));
     let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,

@@ -12,7 +12,7 @@ use zhit_core::protocol::limits::GRACE;
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
 use crate::layout::{FixedSettings, Handler, Layout, Settings};
-use crate::net::{Context, Dealer};
+use crate::net::Context;
 use crate::os::RoleThread;
 use crate::os::signals::Stop;
 use crate::runtime;
@@ -103,7 +103,7 @@ fn run_in(
         let reread = || Ok(worker_options.clone());
         worker::serve(&worker_options, None, open, reread, &worker_context, stop)
     })?;
-    let run_client = || client::run(options, Dealer::new(&context)?, &place, stop);
+    let run_client = || client::run(options, &context, &place, stop);
     let client_result = run_client();
     // If the broker or the worker failed, its error is the cause of the client's error.
     let worker_result = worker.end_within(EXIT_WITHIN);

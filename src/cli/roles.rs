@@ -180,12 +180,12 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
     if let Some(handler) = options.local.take() {
         return local::run(options, handler, settings, stop);
     }
-    let dealer = Dealer::new(&Context::small()?.with_key(key_of(&options.place)))?;
+    let context = Context::small()?.with_key(key_of(&options.place));
     let home = runtime_path(&options.place)?;
     if let Some(socket) = &options.socket {
         crate::serve::find_private_pool(socket, &mut options.hit, &home, stop)?;
     }
-    client::run(options, dealer, &home, stop)
+    client::run(options, &context, &home, stop)
 }
 
 fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {

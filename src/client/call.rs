@@ -76,15 +76,31 @@ impl CallMode {
         })
     }
 
+    /// Closes the instance that other clients have used.
+    pub(super) fn of_close() -> Self {
+        let (conversation, step) = Conversation::of_close();
+        Self {
+            converter: Converter::new(conversation),
+            piece: None,
+            step: Some(step),
+            file: None,
+            refuses_empty: false,
+        }
+    }
+
     pub(super) fn send(&mut self, source: &mut Source, session: &mut Session) {
         match self.step.take() {
             None => {}
             Some(Step::Send(request)) => source.push_parts(request.parts, request.has_stream),
-            Some(Step::Close(request)) => {
+            Some(Step::Close(request, report)) => {
+                session.report_call(report);
                 source.push_parts(request.parts, false);
                 source.finish();
             }
-            Some(Step::Finish) => source.finish(),
+            Some(Step::Finish(report)) => {
+                session.report_call(report);
+                source.finish();
+            }
             Some(Step::GiveUp) => session.complete(),
         }
     }

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::ffi::OsString;
 
 use zhit_core::Exit;
+use zhit_core::protocol::calls::Calls;
 use zhit_core::protocol::message::{EndHit, Message};
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{Moment, Status};
@@ -32,6 +33,8 @@ pub(super) enum Mode {
     Call(Box<CallMode>, Printer),
     /// Opens a Hit for other clients, and prints its name.
     Open,
+    /// Ends a Hit that other clients have used.
+    Close,
     /// Keeps a Hit open while a command runs.
     Hold(Hold),
     /// Leaves the Hit without sending a request, for this reason.
@@ -57,6 +60,7 @@ impl Mode {
         let printer = || Printer::new(format, is_exact, Screen::stderr().is_terminal());
         Ok(match (hit_use, input) {
             (HitUse::Open, _) => Self::Open,
+            (HitUse::Close(_), _) => Self::Close,
             (HitUse::Hold(words), _) => Self::Hold(Hold::Waiting(words.clone())),
             (_, Input::Replay(record)) => Self::Replay(Box::new(Replay::new(record)), printer()),
             (_, Input::Arguments(_) | Input::Lines | Input::Stdin) => Self::Requests(printer()),
@@ -110,7 +114,7 @@ impl Mode {
                 call_mode.print(now, session, printer, sink)?;
             }
             // These modes send no requests.
-            Self::Open | Self::Hold(_) | Self::Refused(_) => {}
+            Self::Open | Self::Close | Self::Hold(_) | Self::Refused(_) => {}
         }
         Ok(())
     }
@@ -156,6 +160,16 @@ impl Mode {
                 }
                 Ok(exit)
             }
+            Self::Close => {
+                let exit = explain_end(driver, broker).unwrap_or(Exit::Success);
+                // Scripts run `--close` in traps, so it cannot tell whether they succeeded, and never commits.
+                if exit == Exit::Success && driver.session.earlier_calls().is_some_and(Calls::may_roll_back) {
+                    let why = "the Hit has ended, but its instance was still open, so __exit__ gets Lost and may roll back; to keep \
+                               the work, give --last to the final call";
+                    return Err(ExitError::with(Exit::HandlerFailed, why));
+                }
+                Ok(exit)
+            }
             Self::Hold(_) => Ok(explain_end(driver, broker).unwrap_or(Exit::Success)),
             Self::Refused(why) => Err(ExitError::with(Exit::Usage, why.clone())),
         }
@@ -169,7 +183,7 @@ impl Mode {
     pub(super) const fn printer(&mut self) -> Option<&mut Printer> {
         match self {
             Self::Requests(printer) | Self::Replay(_, printer) | Self::Call(_, printer) => Some(printer),
-            Self::Open | Self::Hold(_) | Self::Refused(_) => None,
+            Self::Open | Self::Close | Self::Hold(_) | Self::Refused(_) => None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The loop of `zhit client`, which every [`Mode`] shares.
 
+mod instance;
+
 use std::cell::OnceCell;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -12,6 +14,7 @@ use zhit_core::protocol::message::WorkState;
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session, describe};
 
+use self::instance::Surroundings;
 use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::mode::{Hold, Mode};
@@ -21,7 +24,7 @@ use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
 use crate::layout::DURATION_MIN;
 use crate::net::broker_client::BrokerClient;
-use crate::net::{Dealer, Interest, Poll};
+use crate::net::{Context, Dealer, Interest, Poll};
 use crate::os::command::Command;
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, random_key, this_process};
@@ -48,14 +51,21 @@ struct Client {
     /// Whether the user was warned about the current hang.
     has_warned: bool,
     patience: Duration,
+    /// Only a holder has this, until its command has succeeded.
+    surroundings: Option<Box<Surroundings>>,
 }
 
 /// Runs the client, prints all messages, and returns the exit code.
-pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(
+    options: ClientOptions,
+    context: &Context,
+    home: &runtime::RuntimePath,
+    stop: &Stop,
+) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let forwards_exit_status = options.forwards_exit_status;
-    let mut client = Client::new(options, dealer, home, &waker, stop)?;
+    let mut client = Client::new(options, context, home, &waker, stop)?;
     let exit = client.run(stop, &waker);
     if client.driver.session.outcome() == Some(&Outcome::Abandoned) {
         // If this fails, the slot ends the Hit after its ttl.
@@ -86,11 +96,18 @@ fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) 
 impl Client {
     fn new(
         mut options: ClientOptions,
-        dealer: Dealer,
+        context: &Context,
         home: &runtime::RuntimePath,
         waker: &Waker,
         stop: &Stop,
     ) -> Result<Self, Failure> {
+        let surroundings = matches!(options.hit_use, HitUse::Hold(_)).then(|| {
+            Box::new(Surroundings {
+                options: options.clone(),
+                context: context.clone(),
+                home: home.clone(),
+            })
+        });
         let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
         options.hit.has_one_request = match &options.input {
             Input::Stdin => true,
@@ -113,7 +130,7 @@ impl Client {
         let mut hit = options.hit;
         let silence_max = timing.interval * timing.liveness;
         // Create this first, because libzmq connects in the background.
-        let mut broker = BrokerClient::new(dealer, home, &place.host, &options.others, silence_max)?;
+        let mut broker = BrokerClient::new(Dealer::new(context)?, home, &place.host, &options.others, silence_max)?;
         if !place.is_given {
             broker.follow_host();
         }
@@ -164,6 +181,7 @@ impl Client {
             ),
             has_warned: false,
             patience: timing.patience,
+            surroundings,
         })
     }
 
@@ -171,7 +189,7 @@ impl Client {
         self.pump();
         loop {
             self.turn()?;
-            if let Some(exit) = self.ended(stop)? {
+            if let Some(exit) = self.ended(stop, waker)? {
                 return Ok(exit);
             }
             self.wait(waker)?;
@@ -224,7 +242,7 @@ impl Client {
     }
 
     /// Returns the exit code once everything has finished and all messages are printed.
-    fn ended(&mut self, stop: &Stop) -> Result<Option<Exit>, Failure> {
+    fn ended(&mut self, stop: &Stop, waker: &Waker) -> Result<Option<Exit>, Failure> {
         let session = &self.driver.session;
         if let Mode::Hold(Hold::Running { command, reported_end }) = &mut self.mode {
             if session.outcome().is_some() {
@@ -235,8 +253,11 @@ impl Client {
             let exit = command.turn(stop);
             let exit = exit.map(|exit| reported_end.get().copied().flatten().unwrap_or(exit));
             let exit = exit.or_else(|| (stop.stage() > 1).then(|| Exit::of_signal(stop.signal())));
-            let Some(exit) = exit else { return Ok(None) };
-            if session.outcome().is_some() || matches!(exit, Exit::Signal(_)) {
+            let Some(mut exit) = exit else { return Ok(None) };
+            if exit.code() == 0 {
+                exit = self.end_instance(stop, waker)?;
+            }
+            if self.driver.session.outcome().is_some() || matches!(exit, Exit::Signal(_)) {
                 self.driver.abandon(&mut self.broker)?;
                 return Ok(Some(exit));
             }

@@ -462,6 +462,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
         reason: CloseReason::Abandoned,
         ack: first_ack(),
         note: String::new(),
+        calls: None,
     })
 }
 

@@ -500,6 +500,7 @@ impl World {
                             reason: CloseReason::Done,
                             ack: AckPoint::default(),
                             note: String::new(),
+                            calls: None,
                         };
                         world.with_slot(index, |slot, out| {
                             slot.hit().expect("the slot serves no Hit").on_end(

@@ -37,6 +37,15 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(an_old_broker_replaces_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
         upgrade(a_stream_between_releases_has_no_limit),
+        upgrade(nothing_runs_after_a_failure_with_any_mix_of_releases),
+        prepared(
+            "upgrade::a_holder_commits_only_with_a_new_host",
+            || {
+                needs::check("python3")?;
+                release::previous_program().map_err(str::to_owned)
+            },
+            a_holder_commits_only_with_a_new_host,
+        ),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
@@ -272,6 +281,62 @@ fn a_stream_between_releases_has_no_limit(old: &str) {
         let stream = |lines| host.zhit(&["broadcast", "--stream", lines]).run();
         assert_eq!(stream("500000").code(0).text().lines().count(), 500_000);
         stream("2").code(0).wrote("alpha/w1: 1\nalpha/w1: 2\n");
+        host.stop();
+    }
+}
+
+/// Starts a host whose broker and worker may belong to different releases. Its clients are new.
+fn mixed_host(broker: &str, worker: &str, arguments: &[&str]) -> Host {
+    let mut host = Host::new();
+    host.install(broker);
+    host.start_broker(&[]);
+    host.install(worker);
+    host.start_worker(arguments);
+    host.wait_for_slots(1);
+    host.install(NEW);
+    host
+}
+
+fn nothing_runs_after_a_failure_with_any_mix_of_releases(old: &str) {
+    let logs = r#"word=$(cat); echo "$word" >>$ROOM/notes; [ "$word" != bad ]"#;
+    let requests = ["a", "b", "bad", "c"];
+    for (broker, worker) in [(old, old), (old, NEW), (NEW, old), (NEW, NEW)] {
+        let mut host = mixed_host(broker, worker, &["--", "sh", "-c", logs]);
+        host.client(&requests).run().code(1).says("request 4 never ran");
+        let held = [&["--hold", "--", NEW, "client"], &requests[..]].concat();
+        host.client(&held).run().code(1).says("request 4 never ran");
+        // An old client expects all its requests to run.
+        host.install(old);
+        host.client(&requests).run().code(1);
+        assert_eq!(notes(&host).join(" "), "a b bad a b bad a b bad c");
+        host.stop();
+    }
+}
+
+/// An old part cannot report on the calls, so the instance rolls back, as it does in the previous release.
+fn a_holder_commits_only_with_a_new_host(old: &str) {
+    let library = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/features/shell/rig/library.py:Transaction"
+    );
+    for (broker, worker, caller, code, expected) in [
+        (NEW, NEW, NEW, 0, "no error"),
+        (NEW, NEW, old, 1, "Lost"),
+        (old, NEW, NEW, 0, "Lost"),
+        (NEW, old, NEW, 0, "Lost"),
+    ] {
+        let host = mixed_host(
+            broker,
+            worker,
+            &["--server", "--", "python3", "-B", "-m", "zhit.host", library],
+        );
+        let script = format!("{NEW} client --new =$ROOM/seen --call read; {caller} client --call read");
+        host.client(&["--hold", "--", "sh", "-ec", &script]).run().code(code);
+        let seen = eventually("__exit__", || {
+            let seen = fs::read_to_string(host.room().join("seen")).ok()?;
+            (!seen.is_empty()).then_some(seen)
+        });
+        assert_eq!(seen, expected);
         host.stop();
     }
 }

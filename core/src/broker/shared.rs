@@ -161,6 +161,7 @@ impl Shared {
                 reason: CloseReason::Abandoned,
                 ack: AckPoint::default(),
                 note: why,
+                calls: None,
             };
             self.send(peer, Message::Close(close));
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
+use super::calls::Calls;
 use super::codec::Payload;
 use super::fields::{self, wire_enum};
 use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
@@ -82,6 +83,9 @@ pub struct Opened {
     /// The Hit's program ends with it, and the slot will report a [`ProgramExit`] (rule H6).
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub reports_exit: bool,
+    /// What the calls of earlier clients have done (rule H7). `None` if the slot serves no methods.
+    #[cbor(n(16), default)]
+    pub calls: Option<Calls>,
 }
 
 /// Describes which clients a slot's offer is for.
@@ -165,6 +169,9 @@ pub struct Reattach {
     /// Like `fails_fast` in OPEN.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub fails_fast: bool,
+    /// The client calls a method, and will report the result in CLOSE (rule H7).
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub makes_call: bool,
 }
 
 /// OCCUPIED: another client uses the Hit.
@@ -182,6 +189,9 @@ pub struct Occupied {
     /// The attach number of the client that uses the Hit.
     #[n(1)]
     pub current: Attach,
+    /// What `calls` in OPENED would be if that client vanished now.
+    #[cbor(n(2), default)]
+    pub calls: Option<Calls>,
 }
 
 /// DATA: carries bytes, an acknowledgement, or both.
@@ -403,6 +413,9 @@ pub struct Close {
     /// Set by the broker to tell the client why its Hit is ending.
     #[cbor(n(2), with = "fields::note", skip_if = "fields::is_default")]
     pub note: String,
+    /// From a client that leaves a shared Hit: what its call has done (rule H7).
+    #[cbor(n(3), default)]
+    pub calls: Option<Calls>,
 }
 
 wire_enum! {

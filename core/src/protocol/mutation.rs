@@ -162,6 +162,8 @@ pub enum Bug {
     ReportsExitEarly,
     /// H6: a broker forgets the result in a CLOSED that its client has missed.
     ForgetsExit,
+    /// H7: a client that leaves without a report counts as a success.
+    TrustsUnreportedCall,
     /// A2: a long computation counts as hung.
     BusyCountsAsHung,
     /// A3: a process that was stopped itself immediately blames others for the silence.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Session;
+use crate::protocol::calls::Calls;
 use crate::protocol::limits::WINDOW_BYTES;
 use crate::protocol::message::{Channel, Left, Opened, Packet};
 use crate::protocol::mutation::{Bug, is_planted};
@@ -32,6 +33,10 @@ pub(super) struct Exchange {
     pub(super) stopped: u64,
     /// The request after whose failure no other runs (rule S6).
     failed: Option<u64>,
+    /// What the calls of earlier clients have done, according to the slot (rule H7).
+    earlier_calls: Option<Calls>,
+    /// What this client's call has done.
+    pub(super) call_report: Option<Calls>,
 }
 
 impl Exchange {
@@ -48,6 +53,8 @@ impl Exchange {
             cancelled: (0, Moment::ZERO),
             stopped: 0,
             failed: None,
+            earlier_calls: None,
+            call_report: None,
         }
     }
 
@@ -63,11 +70,17 @@ impl Exchange {
     pub(super) fn on_attached(&mut self, now: Moment, opened: &Opened, replies_max: u64) {
         *self = Self {
             left: Some(opened.left),
+            earlier_calls: opened.calls,
             is_complete: self.is_complete,
             ..Self::new(opened.first_seq, opened.ack.limit, replies_max)
         };
         // This acknowledgement is the only way for the slot to learn this client's credit.
         self.replies.ack_within(now, Duration::ZERO);
+    }
+
+    /// Notes what the slot says about the calls while another client still has the Hit.
+    pub(super) const fn on_occupied(&mut self, calls: Option<Calls>) {
+        self.earlier_calls = calls;
     }
 
     /// Ends the requests if `packet`, which the stream has already received, completes the reply to a failed one.
@@ -97,6 +110,17 @@ impl Session {
     /// return `None`.
     pub fn take_earlier_requests(&mut self) -> Option<(Left, u64)> {
         self.exchange.left.take().map(|left| (left, self.exchange.first_seq))
+    }
+
+    /// What the calls of the Hit's earlier clients have done (rule H7). While one of them still has the Hit, it counts
+    /// as failed. `None` until the slot has answered, or if it serves no methods.
+    pub const fn earlier_calls(&self) -> Option<Calls> {
+        self.exchange.earlier_calls
+    }
+
+    /// Sets what the slot learns about this client's call, provided that all its requests are answered.
+    pub const fn report_call(&mut self, report: Calls) {
+        self.exchange.call_report = Some(report);
     }
 
     /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new

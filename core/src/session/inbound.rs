@@ -13,6 +13,7 @@ use super::phase::{Asking, Phase};
 use super::send_timer::SendEvent;
 use super::start_over::{self, Decision, Situation};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
+use crate::protocol::calls::Calls;
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{
     Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, Working,
@@ -53,7 +54,7 @@ impl Session {
                 if !self.is_opener()
                     && (occupied.attach, occupied.client) == (self.numbers.attach(), self.numbers.client()) =>
             {
-                self.on_occupied(now, occupied.current);
+                self.on_occupied(now, occupied.current, occupied.calls);
             }
             Message::Placement(placement) => {
                 self.on_worker_state(now, &placement);
@@ -233,10 +234,11 @@ impl Session {
     }
 
     /// Handles OCCUPIED, which says that the client with this attach number is using the Hit.
-    fn on_occupied(&mut self, now: Moment, current: Attach) {
+    fn on_occupied(&mut self, now: Moment, current: Attach, calls: Option<Calls>) {
         match &mut self.phase {
             Phase::Asking(asking) => {
                 asking.wait.on_answer(now, NoSlot::Occupied, false);
+                self.exchange.on_occupied(calls);
                 let has_new_number = self.numbers.on_occupied(current);
                 self.on_send_event(now, SendEvent::Occupied { has_new_number });
             }

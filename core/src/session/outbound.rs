@@ -107,6 +107,7 @@ impl Session {
                 trace: self.config.trace,
                 is_listener: self.config.is_listener,
                 fails_fast: self.config.fails_fast,
+                makes_call: self.config.makes_call,
             })
         };
         out.push((Route::Broker, message));

@@ -106,6 +106,8 @@ impl Bench {
     pub(super) fn opened(&self) -> Opened {
         Opened {
             reports_exit: false,
+            fails_fast: self.hit.config.fails_fast,
+            calls: None,
             takes_origin: true,
             hit: key(),
             attach: self.hit.numbers.attach(),
@@ -169,6 +171,7 @@ impl Bench {
             attach: self.hit.numbers.attach(),
             client: self.hit.numbers.client(),
             current: Attach(current),
+            calls: None,
         })
     }
 

@@ -252,6 +252,7 @@ fn close(attach: u32, reason: CloseReason) -> Message {
         reason,
         ack: client_ack(1),
         note: String::new(),
+        calls: None,
     })
 }
 
@@ -265,6 +266,8 @@ fn attach(number: u32, client: u64) -> Message {
         label: None,
         trace: TraceId::NONE,
         is_listener: false,
+        fails_fast: false,
+        makes_call: false,
     })
 }
 
@@ -445,6 +448,8 @@ fn client_events() -> Vec<(&'static str, Event)> {
                 label: None,
                 trace: TraceId::NONE,
                 is_listener: false,
+                fails_fast: false,
+                makes_call: false,
             }));
         }),
     ]

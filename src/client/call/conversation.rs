@@ -8,6 +8,7 @@ use std::mem::{replace, take};
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use zhit_core::protocol::calls::{Calls, Instance};
 use zhit_core::protocol::{Moment, Status};
 
 use super::arguments::{Arguments, Request};
@@ -56,10 +57,10 @@ pub struct Call {
 pub enum Step {
     /// Send this request.
     Send(Request),
-    /// Send this request, which is the last.
-    Close(Request),
-    /// Send no further request.
-    Finish,
+    /// Send this request, which is the last. Then report this to the slot of a shared Hit.
+    Close(Request, Calls),
+    /// Send no further request, and report this.
+    Finish(Calls),
     /// Send nothing more, not even the end of a stream, which a method that is still running would mistake for the
     /// whole input.
     GiveUp,
@@ -84,6 +85,8 @@ pub struct Conversation {
     printing: Printing,
     closes: bool,
     has_raised: bool,
+    /// What the replies have revealed about the instance.
+    instance: Instance,
 }
 
 impl Conversation {
@@ -94,6 +97,9 @@ impl Conversation {
             None => (Phase::List, action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
+        if matches!(phase, Phase::Call) && !call.closes {
+            keys.push(("ask_exit", Json::Written(Bytes::from_static(b"true"))));
+        }
         if call.download.is_some() {
             keys.push(("accept", Json::Array(vec![Json::text("pieces")])));
         } else if matches!(phase, Phase::List) && format == Format::Text {
@@ -115,8 +121,20 @@ impl Conversation {
             printing,
             closes: call.closes,
             has_raised: false,
+            instance: Instance::Absent,
         };
         (conversation, Step::Send(first))
+    }
+
+    /// Returns a conversation that only closes the instance, and its step.
+    pub(super) fn of_close() -> (Self, Step) {
+        let call = Call {
+            closes: true,
+            ..Call::default()
+        };
+        let (mut conversation, _) = Self::start(call, Format::Text);
+        let step = conversation.close(None);
+        (conversation, step)
     }
 
     /// Reads the next bytes of a reply.
@@ -139,6 +157,11 @@ impl Conversation {
         }
         let message = take(&mut self.reader).finish()?;
         let line = message.line.root();
+        if line.is_set("exit") {
+            self.instance = Instance::ContextManager;
+        } else if matches!(phase, Phase::Open { .. } | Phase::Call) && line.get("error").is_none() {
+            self.instance = self.instance.max(Instance::Plain);
+        }
         if let Some(error) = line.get("error") {
             let raised = self.printing.exception(error, &message.buffers)?;
             self.has_raised = true;
@@ -182,13 +205,16 @@ impl Conversation {
 
     /// Closes the instance, if that is still this client's job.
     fn close(&mut self, raised: Option<Json>) -> Step {
+        let has_failed = self.has_raised;
+        let report = |instance| Calls { instance, has_failed };
         if !take(&mut self.closes) {
-            return Step::Finish;
+            return Step::Finish(report(self.instance));
         }
         self.phase = Phase::Close;
+        self.instance = Instance::Closed;
         let mut keys = action("close");
         keys.extend(raised.map(|error| ("raised", error)));
-        Step::Close(Arguments::default().into_request(keys))
+        Step::Close(Arguments::default().into_request(keys), report(self.instance))
     }
 
     /// Passes the output so far to `print`, converting a large result as it goes.

@@ -47,7 +47,7 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
     let (mut conversation, mut step) = Conversation::start(call, format);
     let mut all = Transcript::default();
     for reply in replies.iter().map(AsRef::as_ref) {
-        let (Step::Send(request) | Step::Close(request)) = step else {
+        let (Step::Send(request) | Step::Close(request, _)) = step else {
             panic!("too few requests: {all:?}")
         };
         all.requests
@@ -57,7 +57,7 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
         }
         step = conversation.on_end(Moment::ZERO, Status::Ok)?;
     }
-    assert_eq!(step, Step::Finish);
+    assert!(matches!(step, Step::Finish(_)), "{step:?}");
     conversation.print(&mut |stream, bytes| {
         let text = match stream {
             Stream::Stdout => &mut all.stdout,

@@ -3,7 +3,7 @@
 import pytest
 from support import Site, eventually
 
-from .rig import serve
+from .rig import Client, serve
 
 
 @pytest.fixture(scope="module")
@@ -54,8 +54,37 @@ def test_a_session_commits_only_with_last(site, client):
         assert seen_by_exit(site, "last") == "no error"
 
 
-def test_a_session_refuses_a_second_instance_and_rolls_back_without_last(site, client):
-    with client.shared_hit() as hit:
-        hit.call("read", "--new", "=lost")
-        hit.fails("--new", "=again", "--call", "read")
+def test_close_rolls_back_and_says_so(site, client):
+    key = client.run("--open")[0].decode().strip()
+    Client(site, "--hit", key).call("read", "--new", "=lost")
+    Client(site, "--hit", key).fails("--new", "=again", "--call", "read")
+    Client(site).fails("--close", key, says=("may roll back", "--last"))
     assert eventually("__exit__ has run", lambda: seen_by_exit(site, "lost")) == "Lost"
+
+
+KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep -qs 'got slot' log; do sleep 0.01; done; kill -9 $!"
+
+
+@pytest.mark.parametrize(
+    ("name", "rest", "code", "seen"),
+    [
+        ("success", "zhit client --call read", 0, "no error"),
+        ("listed", "zhit client --methods", 0, "no error"),
+        ("last-call", "zhit client --last --call read", 0, "no error"),
+        ("failed-script", "exit 9", 9, "Lost"),
+        ("failed-call", "zhit client --call fail; zhit client --call read", 1, "Lost"),
+        ("plain-request", """printf '{"method":"fail"}\\n' | zhit client""", 1, "Lost"),
+        ("killed-call", KILLED_CALL, 1, "Lost"),
+    ],
+)
+def test_hold_commits_only_if_the_script_and_all_its_calls_succeed(site, client, name, rest, code, seen):
+    client.run("--hold", "--", "sh", "-c", f"zhit client --new ={name} --call read; {rest}", code=code)
+    assert eventually("__exit__ has run", lambda: seen_by_exit(site, name)) == seen
+
+
+def test_hold_fails_if_its_commit_fails(client):
+    client.fails("--hold", "--", "zhit", "client", "--new", "=refused", "--new", "commits:=false", "--call", "read", says=("cannot commit",))
+
+
+def test_hold_accepts_a_handled_failure_if_no_instance_can_roll_back(client):
+    client.run("--hold", "--", "sh", "-c", "zhit client --new wrong:=1 --call read || true")

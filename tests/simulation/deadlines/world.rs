@@ -86,6 +86,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
             reason: CloseReason::Detached,
             ack: AckPoint::default(),
             note: String::new(),
+            calls: None,
         };
         slot.on_message(now, Message::Open(open), out);
         slot.on_message(now, Message::Close(close), out);

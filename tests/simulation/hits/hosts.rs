@@ -95,6 +95,7 @@ fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
         Bug::IgnoresEarlierRequests,
         Bug::AcceptsOldAttach,
         Bug::StaysOnDeadRoute,
+        Bug::TrustsUnreportedCall,
         Bug::RunsAfterFailure,
         Bug::SendsAheadUnconfirmed,
     ] {

@@ -3,6 +3,7 @@
 mod pool;
 
 use bytes::Bytes;
+use zhit_core::protocol::calls::{Calls, Instance};
 use zhit_core::protocol::limits::{
     CHUNK_BYTES_MAX, ENDPOINT_BYTES_MAX, ENDPOINTS_MAX, HINTS_MAX, INLINE_BYTES_MAX, NAME_BYTES_MAX, NOTE_BYTES_MAX,
     PONG_WORKERS_MAX, SEGMENTS_MAX,
@@ -22,6 +23,10 @@ pub const HIT: HitKey = HitKey::from_bytes(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x
 
 const OTHER: HitKey = HitKey::from_bytes([0xff; 16]);
 const DIR: DirId = DirId(*b"directory id 16.");
+const CALLS: Calls = Calls {
+    instance: Instance::ContextManager,
+    has_failed: true,
+};
 const TERM: Term = Term(0x0102_0304_0506_0708);
 const SLOT: SlotId = SlotId {
     worker: WorkerId(3),
@@ -429,6 +434,7 @@ fn openings() -> Vec<Sample> {
         takes_origin: true,
         fails_fast: true,
         reports_exit: true,
+        calls: Some(CALLS),
     };
     let attached = Opened {
         attach: Attach(u32::MAX),
@@ -556,6 +562,7 @@ fn life() -> Vec<Sample> {
             reason,
             ack: ACK,
             note: "root on alpha closed it".to_owned(),
+            calls: Some(CALLS),
         })
     };
     vec![
@@ -571,6 +578,7 @@ fn life() -> Vec<Sample> {
                 trace: TraceId([7; 16]),
                 is_listener: true,
                 fails_fast: true,
+                makes_call: true,
             }),
         ),
         sample(
@@ -580,6 +588,7 @@ fn life() -> Vec<Sample> {
                 attach,
                 client,
                 current: Attach(5),
+                calls: Some(CALLS),
             }),
         ),
         sample("KEEPALIVE", Message::KeepAlive(KeepAlive { hit, attach, ack: ACK })),
@@ -924,6 +933,8 @@ pub fn large_samples() -> Vec<Sample> {
         exit: None,
     };
     let opened = Opened {
+        fails_fast: true,
+        calls: Some(CALLS),
         hit: HIT,
         attach: Attach(1),
         attempt: Attempt(1),

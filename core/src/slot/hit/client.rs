@@ -5,6 +5,7 @@ mod invariants;
 use std::time::Duration;
 
 use super::{Hit, Overdue, Phase, Resume};
+use crate::protocol::calls::Calls;
 use crate::protocol::limits::{
     CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, SERVED_REPLY_BYTES_MAX, WINDOW_BYTES,
 };
@@ -34,6 +35,7 @@ pub struct PassedClient<'a> {
 
 /// The client that is attached, or was attached last.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Client {
     /// Its connection to the slot's own socket, or `None` if it uses the broker.
     pub(super) route: Option<Peer>,
@@ -53,6 +55,8 @@ pub(super) struct Client {
     pub(super) overdue: Option<Overdue>,
     /// Set once a request of this client has failed.
     has_failed: bool,
+    /// Whether the client owes a report about its call (rule H7).
+    makes_call: bool,
 }
 
 impl Client {
@@ -67,6 +71,7 @@ impl Client {
             is_listener,
             overdue: None,
             has_failed: false,
+            makes_call: false,
         }
     }
 
@@ -166,7 +171,7 @@ impl Hit {
                     out.push(Action::send_by(route, self.working(self.opened.attach)));
                 }
             }
-            Message::Close(Close { ack, reason, .. }) => {
+            Message::Close(Close { ack, reason, calls, .. }) => {
                 if *reason == CloseReason::Abandoned {
                     self.note_blocked_reply(now);
                 }
@@ -176,7 +181,7 @@ impl Hit {
                     CloseReason::Detached if is_planted(Bug::EndsOnDetach) => {
                         self.end(ClosedReason::Done, String::new(), out);
                     }
-                    CloseReason::Detached => self.detach(out),
+                    CloseReason::Detached => self.detach(*calls, out),
                     CloseReason::CancelRequest => {
                         if let Phase::Running(request) = &mut self.phase
                             && self.started == ack.seq
@@ -281,7 +286,7 @@ impl Hit {
                 || is_planted(Bug::TakesOverBusyHit))
         {
             out.push(Action::Record(Step::Attached(reattach.attach)));
-            self.detach(out);
+            self.detach(None, out);
             self.opened.attach = reattach.attach;
             self.opened.client = reattach.client;
             self.opened.attempt = reattach.attempt;
@@ -291,13 +296,17 @@ impl Hit {
             if let Some(label) = &reattach.label {
                 self.lease.label.clone_from(label);
             }
-            self.client = Client::new(now, reattach.is_listener);
+            self.client = Client {
+                makes_call: reattach.makes_call,
+                ..Client::new(now, reattach.is_listener)
+            };
         } else {
             out.push(Action::Send(Message::Occupied(Occupied {
                 hit: reattach.hit,
                 attach: reattach.attach,
                 client: reattach.client,
                 current: self.opened.attach,
+                calls: self.calls_after(None),
             })));
             return Ok(());
         }
@@ -305,12 +314,27 @@ impl Hit {
         Ok(())
     }
 
+    /// Rule H7: the sum of the Hit's calls, if the attached client leaves with this report.
+    fn calls_after(&self, report: Option<Calls>) -> Option<Calls> {
+        let earlier = self.opened.calls?;
+        let makes_call = self.client.makes_call;
+        let has_sent = self.requests.next() != (self.opened.first_seq, 0);
+        let owes_report = (makes_call || has_sent) && !self.client.has_left && !is_planted(Bug::TrustsUnreportedCall);
+        Some(match report {
+            Some(report) => earlier.and(report),
+            // The reply to a plain request may contain an exception, too.
+            None if owes_report => earlier.and(Calls::unreported(makes_call && has_sent)),
+            None => earlier,
+        })
+    }
+
     /// Handles the client's departure (rule O8): a running request that arrived completely continues, an incomplete one
     /// is stopped, and waiting ones are dropped. The next client starts with the next free request number.
-    fn detach(&mut self, out: &mut Vec<Action>) {
+    fn detach(&mut self, report: Option<Calls>, out: &mut Vec<Action>) {
         if self.client.has_left {
             return;
         }
+        self.opened.calls = self.calls_after(report);
         self.client.has_left = true;
         self.client.overdue = None;
         self.client.route = None;

@@ -60,6 +60,8 @@ fn each_client_sets_the_deadline_of_its_own_requests() {
         label: None,
         trace: TraceId::NONE,
         is_listener: false,
+        fails_fast: false,
+        makes_call: false,
     }));
     bench.ask(2, b"x", true);
     let timeout = bench.out.iter().find_map(|action| match action {

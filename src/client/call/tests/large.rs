@@ -59,7 +59,7 @@ fn next_event(converter: &mut Converter) -> Event {
 fn a_large_result_is_printed_in_chunks_after_the_request_to_close() {
     let array = r#"{"$":"ndarray","v":0,"dtype":"|b1","shape":[1000000]}"#;
     let mut converter = converting(array, &vec![0; 1_000_000]);
-    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(_))));
+    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(..))));
     let mut output = Vec::new();
     while let Event::Output(_, chunk) = next_event(&mut converter) {
         assert!(chunk.len() < 5_000_000);
@@ -72,7 +72,7 @@ fn a_large_result_is_printed_in_chunks_after_the_request_to_close() {
 fn a_line_is_printed_at_once_so_that_clients_can_share_a_file() {
     let line = format!("[{}1]", "1,".repeat(100_000));
     let mut converter = converting(&line, b"");
-    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(_))));
+    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(..))));
     assert!(matches!(next_event(&mut converter), Event::Output(_, chunk) if chunk == format!("{line}\n")));
 }
 

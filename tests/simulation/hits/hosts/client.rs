@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use zhit_core::protocol::calls::{Calls, Instance};
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, TTL};
 use zhit_core::protocol::message::{self, Left};
 use zhit_core::protocol::route::{Route, Routing};
@@ -10,7 +11,7 @@ use zhit_core::session::{Config, Hosts, Leave, Outbox, Session};
 
 use super::books::{Books, Request};
 use super::network::{End, Line, Network, Process};
-use super::plan::{ClientPlan, HOSTS, POOL, Plan, Signal, TTL_OF_OPEN, Usage, host_number};
+use super::plan::{ClientPlan, HOSTS, POOL, Plan, Signal, TTL_OF_OPEN, Usage, fails, host_number};
 use super::worker::slot_of;
 
 struct Link {
@@ -62,6 +63,7 @@ impl Client {
             },
             awaits_exit: !plan.is_caller,
             fails_fast: plan.fails_fast(),
+            makes_call: plan.makes_call(),
             process: is_watched.then_some(process),
             hosts: Hosts {
                 here: plan.home.map_or_else(|| "web".to_owned(), name),
@@ -166,8 +168,15 @@ impl Client {
                 session.write(now, request.to_bytes(), true);
                 self.written += 1;
             }
-            Some(_) => {}
-            None => session.complete(),
+            None if !self.plan.makes_call() => session.complete(),
+            None if self.replies.len() == self.written => {
+                session.report_call(Calls {
+                    instance: Instance::ContextManager,
+                    has_failed: self.replies.iter().any(|(request, _)| fails(self.plan.key, *request)),
+                });
+                session.complete();
+            }
+            _ => {}
         }
         while let Some(piece) = session.next_reply() {
             session.consumed(piece.bytes.len() as u64, piece.end.is_some());

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::calls::InstanceEnd;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, TTL};
 use zhit_core::protocol::message::{ClosedReason, EndResult};
 use zhit_core::session::{Lost, Outcome};
@@ -22,6 +23,7 @@ const MOVED_WITHIN: Duration = Duration::from_millis(1100);
 pub(super) struct Case<'a> {
     pub(super) plan: &'a Plan,
     books: &'a Books,
+    clients: &'a [Client],
     index: usize,
     pub(super) client: &'a Client,
     outcome: &'a Outcome,
@@ -41,6 +43,7 @@ impl<'a> Case<'a> {
         Self {
             plan,
             books,
+            clients,
             index,
             client,
             outcome: client.session.outcome().expect("the client has ended"),
@@ -58,6 +61,7 @@ impl<'a> Case<'a> {
         self.check_ledger()?;
         self.check_account()?;
         self.check_program_exit()?;
+        self.check_earlier_calls()?;
         if self.plan.trouble != Trouble::Deaths {
             self.check_knowledge(operator)?;
             self.check_end_of_hit()?;
@@ -170,6 +174,27 @@ impl<'a> Case<'a> {
             replies.eq(expected),
             "O8: a client gets the replies to its own requests",
         )
+    }
+
+    /// Checks what a client that takes over the Hit would do in the holder's place.
+    fn check_earlier_calls(&self) -> Verdict {
+        let (Some((_, first)), Some(calls)) = (self.client.earlier, self.client.session.earlier_calls()) else {
+            return Ok(());
+        };
+        for run in self.runs.iter().filter(|run| run.seq < first) {
+            let sender = &self.clients[run.request.client];
+            let is_whole_call = sender.plan.makes_call() && sender.replies.len() == sender.plan.requests.len();
+            let is_success = is_whole_call && !fails(sender.plan.key, run.request);
+            self.check(
+                is_success || calls.end() != InstanceEnd::Close,
+                "H7: a holder commits only if every call has succeeded",
+            )?;
+            self.check(
+                !sender.plan.makes_call() || calls.end() != InstanceEnd::Nothing,
+                "H7: a holder never overlooks an instance",
+            )?;
+        }
+        Ok(())
     }
 
     /// How many of the client's requests are answered, and how many may have run, according to its ledger.

@@ -144,7 +144,12 @@ pub(super) fn drops_new_fields(key: HitKey, host: usize) -> bool {
 
 impl ClientPlan {
     pub(super) fn fails_fast(&self) -> bool {
-        !self.is_caller && !self.key.as_bytes()[3].is_multiple_of(3)
+        !self.is_caller && !self.makes_call() && !self.key.as_bytes()[3].is_multiple_of(3)
+    }
+
+    /// Whether its requests are those of one `--call`, to an instance with an `__exit__`.
+    pub(super) fn makes_call(&self) -> bool {
+        self.usage == Usage::Hit && self.key.as_bytes()[4].is_multiple_of(2)
     }
 
     fn new(rng: &mut Rng, hosts: u64, trouble: Trouble) -> Self {

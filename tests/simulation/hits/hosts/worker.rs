@@ -76,7 +76,7 @@ impl Worker {
         let mut connect = || network.connect(Process::Worker(host), host, true);
         let thread = |number| {
             let index = number as usize - 1;
-            let mut slot = Slot::new(registration(number), INTERVAL, LIVENESS);
+            let mut slot = Slot::new(registration(number), INTERVAL, LIVENESS).serving_methods(true);
             slot.set_endpoints(vec![format!("ipc://{index}"), format!("tcp://{index}")]);
             slot.set_reports_exit(reports_exit);
             Thread {
