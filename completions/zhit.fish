@@ -86,7 +86,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l request-end -d 'Com
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: --grace]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
@@ -163,7 +163,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kil
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: --grace]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
@@ -179,7 +179,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Send no more requests after one has failed'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Run no more requests after one has failed [default, unless you type --lines at a terminal]'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l no-fail-fast -d 'Run the remaining requests even after one has failed or timed out'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-status -d 'Exit with the program\'s code from the first failed request, and with 255 if zhit itself fails'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wide-pipes -d 'Enlarge the pipes on stdin and stdout to 1 MiB if a body is large'
@@ -209,7 +210,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l expect -d 'Run n
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cancel -d 'Cancel the broadcast with this id (see zhit ping)' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch -d 'Ask this many workers at a time, such as 4 or 25%' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch-wait -d 'Wait this long before a finished worker\'s place is reused' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Skip the rest once N workers fail or don\'t answer' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Skip the rest once N workers fail or don\'t answer; requires --batch' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l timeout -d 'Deadline for the whole broadcast [default: none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l format -d 'How to print the replies [default: text]' -r -f -a "text\t'replies line by line, with the worker\'s name'
 json\t'one object at the end'
@@ -311,7 +312,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Comm
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: --grace]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent callers [default: one per process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r

@@ -46,7 +46,10 @@ impl Exit {
         ("3", "a check found a problem, or a worker or host did not answer"),
         ("4", "no broker found"),
         ("5", "no slot was free within --wait, or no worker serves the pool"),
-        ("6", "the Hit was lost; stderr says which requests ran or may have run"),
+        (
+            "6",
+            "the Hit was lost, or stdin was used up without a slot; stderr says which requests ran or may have run",
+        ),
         ("7", "another host refused access"),
         ("124", "a deadline passed (--timeout)"),
         ("128+n", "ended by signal n"),

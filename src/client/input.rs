@@ -55,7 +55,8 @@ impl Source {
     /// Takes the requests from the input that was chosen on the command line.
     pub(super) fn new(input: &mut Input, widens_pipe: bool) -> Self {
         let meter = Meter::new(input);
-        // An argument such as `:=@-` was read with the command line. It opened stdin anew, which moves no file's offset.
+        // An argument such as `:=@-` was read with the command line. It opened stdin anew, which leaves a
+        // file unread.
         let has_argument_from_stdin =
             input.reads_stdin() && matches!(input, Input::Call(call) if !call.arguments.has_stream);
         let (arguments, stdin) = match input {

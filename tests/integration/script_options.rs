@@ -1,4 +1,5 @@
-//! The options for unattended scripts: `client --no-fail-fast`, `broadcast --quiet` and `--no-names`, and `ping --pool`.
+//! The options for unattended scripts: `client --no-fail-fast`, `broadcast --quiet` and `--no-names`, and
+//! `ping --pool`.
 
 use std::fs;
 use std::io::Write as _;

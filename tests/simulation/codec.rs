@@ -141,7 +141,9 @@ fn a_missing_field_gets_its_default() {
         server_speaks_first: false,
         offer: None,
         takes_origin: false,
+        fails_fast: false,
         reports_exit: false,
+        calls: None,
         ..opened
     };
     assert_eq!(without_last_fields, Ok(Message::Opened(wanted)));

@@ -39,12 +39,12 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_stream_between_releases_has_no_limit),
         upgrade(nothing_runs_after_a_failure_with_any_mix_of_releases),
         prepared(
-            "upgrade::a_holder_commits_only_with_a_new_host",
+            "upgrade::a_holder_commits_only_with_a_new_worker",
             || {
                 needs::check("python3")?;
                 release::previous_program().map_err(str::to_owned)
             },
-            a_holder_commits_only_with_a_new_host,
+            a_holder_commits_only_with_a_new_worker,
         ),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker),
@@ -313,8 +313,8 @@ fn nothing_runs_after_a_failure_with_any_mix_of_releases(old: &str) {
     }
 }
 
-/// An old part cannot report on the calls, so the instance rolls back, as it does in the previous release.
-fn a_holder_commits_only_with_a_new_host(old: &str) {
+/// An old worker or caller cannot report on the calls, so the instance rolls back, as in the previous release.
+fn a_holder_commits_only_with_a_new_worker(old: &str) {
     let library = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/features/shell/rig/library.py:Transaction"
@@ -322,7 +322,7 @@ fn a_holder_commits_only_with_a_new_host(old: &str) {
     for (broker, worker, caller, code, expected) in [
         (NEW, NEW, NEW, 0, "no error"),
         (NEW, NEW, old, 1, "Lost"),
-        (old, NEW, NEW, 0, "Lost"),
+        (old, NEW, NEW, 0, "no error"),
         (NEW, old, NEW, 0, "Lost"),
     ] {
         let host = mixed_host(

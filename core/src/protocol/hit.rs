@@ -170,7 +170,7 @@ pub struct Reattach {
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub fails_fast: bool,
     /// The client calls a method, and will report the result in CLOSE (rule H7).
-    #[cbor(n(7), skip_if = "fields::is_default")]
+    #[cbor(n(6), skip_if = "fields::is_default")]
     pub makes_call: bool,
 }
 

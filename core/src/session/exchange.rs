@@ -133,12 +133,11 @@ impl Session {
         }
     }
 
-    /// Rule S6: whether the next request must wait, because the slot might run it after a failure. Until its first
-    /// reply, the Hit may still start over in a slot that has confirmed nothing.
+    /// Rule S6: whether the next request must wait, because the slot might run it after a failure. If the Hit
+    /// starts over, its next slot gets the same requests before it has confirmed anything.
     fn must_await_reply(&self) -> bool {
         let is_confirmed = self.opened.as_ref().is_some_and(|opened| opened.fails_fast);
-        let has_reply = self.answered() >= self.exchange.first_seq;
-        let may_send_ahead = (is_confirmed && has_reply) || is_planted(Bug::SendsAheadUnconfirmed);
+        let may_send_ahead = (is_confirmed && !self.may_start_over()) || is_planted(Bug::SendsAheadUnconfirmed);
         self.config.fails_fast && !may_send_ahead && self.is_outstanding() && !self.is_mid_request()
     }
 

@@ -273,7 +273,7 @@ fn the_method_runs_only_if_the_constructor_succeeds() {
         constructor: arguments(&[":=1"]).ok(),
         ..call()
     };
-    let requests = [r#"{"do":"open","args":[1]}"#, r#"{"method":"f"}"#];
+    let requests = [r#"{"do":"open","args":[1]}"#, r#"{"method":"f","ask_exit":true}"#];
     assert_eq!(
         talk(new.clone(), Format::Text, &[NULL, NULL]).unwrap().requests,
         requests
@@ -307,7 +307,7 @@ fn a_download_takes_the_pieces_or_else_the_bytes_result() {
     ] {
         let download = Some(download);
         let all = talk(Call { download, ..call() }, Format::Text, &[reply]).unwrap();
-        assert_eq!(all.requests, [r#"{"method":"f","accept":["pieces"]}"#]);
+        assert_eq!(all.requests, [r#"{"method":"f","ask_exit":true,"accept":["pieces"]}"#]);
         assert_eq!((&*all.download, &*all.stdout), expected);
     }
 }

@@ -1,7 +1,7 @@
-//! Simulates Hits across several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H6). Connections break, hold messages
-//! back, or deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and operators
-//! repeat their commands. Clients use either route, and scripts share Hits through `--open`, `--hit`, `--close` and
-//! `--hold`.
+//! Simulates Hits across several hosts (rules O3, O6, O8, R1, S6, N1 to N7 and H1 to H7). Connections break, hold
+//! messages back, or deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and
+//! operators repeat their commands. Clients use either route, and scripts share Hits through `--open`, `--hit`,
+//! `--close` and `--hold`.
 //!
 //! The brokers, slots and sessions are zhit's real state machines.
 
