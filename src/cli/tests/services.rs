@@ -199,7 +199,6 @@ fn only_the_server_of_the_layout_gets_its_broadcasts() {
     );
 }
 
-/// Layouts of zhit 0.2 have no such key.
 #[test]
 fn without_the_key_listen_a_listener_ignores_its_pool() {
     let options = listen("s --pool raw");
