@@ -109,6 +109,11 @@ static void check_reply(void) {
     size_t offset = 0;
     while (frame.type != 'E' && next_frame(&output, &offset, &frame)) {
         if (frame.type == 'M' || frame.type == 'R') continue; /* the names of the method and of its error */
+        if (frame.type == 'F') {
+            CHECK(message.length == 0 && offset == output.length, "an unreadable request has got a reply");
+            CHECK(frame.length > 4 && memcmp(frame.payload, "\0\0\0\x41", 4) == 0, "a call has failed without an error in its reply");
+            return;
+        }
         CHECK(frame.type == 'D' || frame.type == 'E', "a call has failed without an error in its reply");
         append(&message, frame.payload, frame.length);
     }

@@ -154,8 +154,8 @@ class Side:
         for name in ("error", "raised"):
             if isinstance(expected.get(name), dict) and isinstance(got.get(name), dict):
                 got[name] = {key: item for key, item in got[name].items() if key in expected[name]}
-        if expected["pieces"] is not None:  # A server need not send empty pieces, nor those that an error makes invalid.
-            got["pieces"] = expected["pieces"] if "error" in expected else got["pieces"] or b""
+        if expected["pieces"] is not None and "error" in expected:  # A server need not send the pieces that an error makes invalid.
+            got["pieces"] = expected["pieces"]
         # A client may always accept arrays. But `pieces` changes what a generator does.
         needed, accepted = expected.pop("accept"), got.pop("accept")
         if not needed <= accepted or "pieces" in accepted - needed or not self._matches(expected, got):

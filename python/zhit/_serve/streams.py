@@ -110,17 +110,26 @@ def _arguments(request: Fields) -> Iterator[tuple[Any, int | str]]:
 
 
 def as_pieces(generator: Generator[Any, None, Any]) -> Generator[Packed, None, Any]:
-    """Yields the items of a method's generator as pieces, and returns its result."""
+    """Yields the items of a method's generator as pieces, and returns its result.
+
+    An empty generator sends an empty piece, which lets the caller empty its file. Its result must agree, because a method may also
+    report a failure by returning False, a code or a message before its first item."""
+    is_empty = True
     try:
         while True:
             try:
                 data = _bytes(next(generator))
             except StopIteration as end:
-                return end.value
+                result = end.value
+                break
+            is_empty = False
             line = b'{"piece":%d}\n' % len(data)
             yield line + data if len(data) <= JOIN_BYTES else [line, data]
     finally:
         generator.close()
+    if is_empty and (result is None or result is True or (type(result) is int and result == 0)):
+        yield b'{"piece":0}\n'
+    return result
 
 
 def _bytes(item: object) -> bytes:

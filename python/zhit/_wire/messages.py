@@ -20,8 +20,6 @@ INSTANCE = 0  # The handle number of the Hit's own instance.
 NATIVE_FORMS = ("ndarray", "columns")  # The forms that a pool without a class accepts in its replies.
 
 _SEND_JSON = "send one line of JSON, as docs/calls.md describes"
-_NO_OBJECT = "its line must be a JSON object without the key $"
-NOT_A_MESSAGE = (_SEND_JSON, _NO_OBJECT)  # The endings of the errors for input in an entirely different format.
 
 _ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker for a pickle that is its message's only buffer.
 
@@ -162,7 +160,7 @@ def parse(line: bytes) -> Fields:
     except ValueError as error:
         raise ValueError(f"cannot read the message: {error}; {_SEND_JSON}") from None
     if type(message) is not dict or "$" in message:
-        raise ValueError(f"cannot read the message: {_NO_OBJECT}")
+        raise ValueError("cannot read the message: its line must be a JSON object without the key $")
     return message
 
 

@@ -110,10 +110,11 @@ def test_a_deadline_exits_with_124(client):
     client.fails("--timeout", "50ms", "--call", "hang", code=124)
 
 
-def test_a_plain_request_gets_a_hint_to_use_call(client):
-    for words, stdin in (["say"], b""), ([], b"say\n"), ([], b"42\n"):
-        message = json.loads(client.run(*words, stdin=stdin)[0])["error"]["message"]
-        assert message.endswith("; from the shell, use zhit client --call"), message
+def test_a_plain_request_fails_with_a_hint_to_use_call(client):
+    for words, stdin in (["say"], b""), ([], b"say\n"), ([], b"42\n"), ([], b'{"name": "tea"}\n'):
+        output, errors = client.run(*words, stdin=stdin, code=1)
+        assert not output
+        assert "; from the shell, use zhit client --call" in errors, errors
 
 
 @pytest.mark.needs("c++")

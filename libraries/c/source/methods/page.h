@@ -137,7 +137,9 @@ static inline void zhitm_do_next_(zhit_call *call) {
 }
 
 /** Runs any request other than a method call. */
-static inline void zhitm_do_other_(zhit_call *call, const char *action) {
+static inline void zhitm_do_other_(zhit_call *call) {
+    zhitm_name_ action;
+    zhitm_read_name_(call->request[ZHITM_KEY_DO_], action);
     if (strcmp(action, "list") == 0) {
         zhitm_do_list_(call);
     } else if (call->page->is_broadcast) {
@@ -169,21 +171,17 @@ static inline int zhitm_release_(zhit_call *call) {
 }
 
 static inline void zhitm_do_request_(zhit_call *call) {
-    zhitm_name_ action = "call";
     if (!zhitm_read_keys_(call) || !zhitm_release_(call) || !zhitm_read_buffers_(call)) {
         return;
-    }
-    if (call->request[ZHITM_KEY_DO_]) {
-        zhitm_read_name_(call->request[ZHITM_KEY_DO_], action);
     }
     if (call->request[ZHITM_KEY_PICKLE_]) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
                     "cannot use pickle: the server is written in C; remove pickle=True from the Pool");
-    } else if (strcmp(action, "call") == 0) {
+    } else if (zhitm_is_call_(call)) {
         call->is_last = zhitm_begins_(call->request[ZHITM_KEY_LAST_], 't');
         zhitm_do_call_(call);
     } else if (zhitm_read_end_(call)) {
-        zhitm_do_other_(call, action);
+        zhitm_do_other_(call);
     }
 }
 
@@ -202,7 +200,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
         zhitm_pass_on_memory_(&call);
     }
     zhitm_run_deferred_(&page->arena);
-    if (call.error_module) {
+    if (call.error_module && !call.is_unreadable) {
         zhit_name_error_(hit, page->error_name);
     }
     if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the caller never learns of these */

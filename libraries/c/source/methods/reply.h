@@ -1,5 +1,7 @@
 /* Writes the results or the error of a call. */
 
+#define ZHITM_BAD_REQUEST_ 65 /* EX_DATAERR, as in the Python server */
+
 static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t length) {
     if (call->page->is_broadcast) {
         zhitm_add_(&call->page->reply, bytes, length);
@@ -61,6 +63,24 @@ static inline void zhitm_end_results_(zhit_call *call) {
     }
 }
 
+/**
+ * An empty stream sends an empty piece, which lets the caller empty its file. The result must agree, because a method
+ * may also report a failure by returning false, a code or a message before its first byte.
+ */
+static inline void zhitm_end_pieces_(zhit_call *call) {
+    static const char *const successes[] = {"null}\n", "true}\n", "0}\n"};
+    static const char piece[] = "{\"piece\":0}\n";
+    if (!call->has_begun_pieces || call->has_sent_piece) {
+        return;
+    }
+    const zhitm_buffer_ *line = &call->page->results;
+    for (size_t i = 0; i < sizeof successes / sizeof *successes; i++) {
+        if (line->length == strlen(successes[i]) && memcmp(line->bytes, successes[i], line->length) == 0) {
+            zhit_write(call->hit, piece, strlen(piece));
+        }
+    }
+}
+
 static inline void zhitm_write_results_(zhit_call *call) {
     zhitm_write_(call, ZHITM_VALUE_START_, strlen(ZHITM_VALUE_START_) - (call->is_list ? 0 : 1));
     zhitm_write_(call, call->page->results.bytes, call->page->results.length);
@@ -89,9 +109,12 @@ static inline void zhitm_reply_(zhit_call *call) {
     if (!call->error_module) {
         zhitm_end_results_(call);
     }
-    if (call->error_module) {
+    if (call->is_unreadable) {
+        zhit_fail(call->hit, ZHITM_BAD_REQUEST_, call->page->error_message);
+    } else if (call->error_module) {
         zhitm_write_error_(call);
     } else {
+        zhitm_end_pieces_(call);
         zhitm_write_results_(call);
     }
     call->page->results.most = ZHITM_RESULTS_MAX_; /* long texts have raised it */

@@ -32,6 +32,8 @@ static inline void zhitm_flush_(zhit_call *call) {
 }
 
 static inline void zhitm_send_pieces_(zhit_call *call, const char *bytes, size_t length) {
+    call->has_begun_pieces = 1;
+    call->has_sent_piece |= length > 0;
     for (size_t done = 0, count; done < length && zhit_may_write_(call->hit); done += count) {
         char line[32];
         count = zhit_min_(length - done, ZHITM_PIECE_MAX_);
