@@ -5,6 +5,7 @@ pub mod call;
 mod comparison;
 pub mod exit_status;
 mod input;
+mod json_reply;
 mod meter;
 mod mode;
 mod options;

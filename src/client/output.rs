@@ -4,7 +4,7 @@
 //! that thread has a large backlog, the client stops accepting replies, so the slot cannot outrun the reader.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::json_reply;
 use crate::os::{PipeWidener, Waker, signals};
 use crate::term::exit::{ExitError, Failure};
 use crate::term::log::{self, AT_ONCE_BYTES_MAX, takes_at_once};
@@ -19,6 +20,9 @@ use crate::term::{Bar, Output, steps};
 
 /// The client stops accepting replies when this much output is unwritten.
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
+
+/// A JSON body is written in parts of this size, which is what a pipe holds.
+const JSON_PART_BYTES: usize = 64 * 1024;
 
 /// Output for the writer thread.
 type Job = (Target, Bytes);
@@ -28,6 +32,8 @@ type Written = Result<usize, Failure>;
 
 enum Target {
     Standard(Output),
+    /// Stdout, as the body of a reply's JSON object.
+    JsonBody,
     File(Arc<NamedFile>),
 }
 
@@ -41,6 +47,11 @@ impl Target {
     fn write(self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
             Self::Standard(mut output) => output.write_all(bytes).map_err(|error| ExitError::unwritten(&error)),
+            Self::JsonBody => {
+                let mut out = BufWriter::with_capacity(JSON_PART_BYTES, Output::Stdout);
+                let written = json_reply::write_body(bytes, &mut out).and_then(|()| out.flush());
+                written.map_err(|error| ExitError::unwritten(&error))
+            }
             Self::File(named) => (&named.file)
                 .write_all(bytes)
                 .map_err(|error| cannot_write(&named.path, &error)),
@@ -101,6 +112,12 @@ impl Sink {
         }
     }
 
+    /// Lets the writer thread encode a large body, and add it to the JSON object that has been started on stdout.
+    pub(super) fn write_json_body(&mut self, body: Bytes) {
+        let queued = self.hand_over((Target::JsonBody, body));
+        self.error = self.error.take().or(queued.err());
+    }
+
     fn hand_over(&mut self, job: Job) -> Result<(), Failure> {
         let new_thread = || start(self.waker.clone(), self.widens_pipe).map_err(|error| ExitError::unwritten(&error));
         let (jobs, _) = match &self.thread {
@@ -147,7 +164,7 @@ fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<W
     signals::spawn("writer", move || {
         let mut widener = PipeWidener::new(widens_pipe);
         for (target, bytes) in queue {
-            if matches!(target, Target::Standard(Output::Stdout)) {
+            if matches!(target, Target::Standard(Output::Stdout) | Target::JsonBody) {
                 widener.on_transfer(rustix::stdio::stdout(), bytes.len());
             }
             if matches!(target, Target::Standard(Output::Stderr)) && steps::are_shown() {

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::mem::take;
 
-use bytes::{Bytes, BytesMut};
-use serde::Serialize;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use zhit_core::Exit;
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::stream::Piece;
@@ -12,14 +12,12 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::session::Session;
 use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
+use super::json_reply::{self, Head};
 use super::output::Sink;
 use crate::term::{Format, Output, json};
 
 /// Pieces up to this size are collected, so that many short replies need few writes.
 const GATHER_BYTES_MAX: usize = 8 * 1024;
-
-/// The largest reply that a JSON object contains. For larger ones, it only gives the length.
-const JSON_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// Explains a deadline if the command has no `--timeout`.
 const DEFAULT_DEADLINE: &str = "this command set no --timeout, so the deadline comes from zhit serve --timeout, or from \
@@ -27,24 +25,6 @@ const DEFAULT_DEADLINE: &str = "this command set no --timeout, so the deadline c
 
 /// Explains a deadline that came sooner than `--timeout`.
 const LIMITED_DEADLINE: &str = "--timeout cannot exceed the pool's limits.timeout in the layout";
-
-/// A reply as `--format json` prints it.
-#[derive(Debug, Serialize)]
-struct JsonReply<'a> {
-    seq: u64,
-    status: String,
-    bytes: u64,
-    elapsed_ms: f64,
-    slot: String,
-    /// The body, if it is text and not too long.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<&'a str>,
-    /// The body in hexadecimal digits, if it is not text and not too long.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    body_hex: Option<String>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    note: &'a str,
-}
 
 /// How the end of a reply is marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -112,8 +92,8 @@ impl Printer {
             Channel::Note => self.note.extend_from_slice(&piece.bytes),
         }
         if let Some(status) = piece.end {
-            let mut note = String::from_utf8_lossy(&std::mem::take(&mut self.note)).into_owned();
-            self.end_reply(now, piece.seq, status, &note, session);
+            let mut note = String::from_utf8_lossy(&take(&mut self.note)).into_owned();
+            self.end_reply(now, piece.seq, status, &note, session, sink);
             if status == Status::Deadline && !note.is_empty() {
                 match self.own_deadline_from {
                     None => note.extend(["; ", DEFAULT_DEADLINE]),
@@ -143,8 +123,10 @@ impl Printer {
         self.bytes += bytes.len() as u64;
         self.last = bytes.last().copied().or(self.last);
         if self.style == Style::Json {
-            if self.body.len() + bytes.len() <= JSON_BODY_BYTES_MAX {
+            if self.bytes <= json_reply::BODY_BYTES_MAX {
                 self.body.extend_from_slice(&bytes);
+            } else {
+                self.body = BytesMut::new();
             }
         } else if bytes.len() > GATHER_BYTES_MAX {
             self.flush(sink);
@@ -154,14 +136,14 @@ impl Printer {
         }
     }
 
-    fn end_reply(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session) {
+    fn end_reply(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session, sink: &mut Sink) {
         match self.style {
             Style::Exact => {}
             Style::Lines if self.last == Some(b'\n') => {}
             // A failed request without output needs no line.
             Style::Lines if self.bytes == 0 && !status.is_ok() => {}
             Style::Lines => self.gathered.extend_from_slice(b"\n"),
-            Style::Json => self.json(now, seq, status, note, session),
+            Style::Json => self.json(now, seq, status, note, session, sink),
         }
         if status == Status::Deadline {
             self.exit = Exit::Deadline;
@@ -199,26 +181,35 @@ impl Printer {
         sink.write(Output::Stderr, text.into());
     }
 
-    fn json(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session) {
-        let whole = self.body.len() as u64 == self.bytes;
-        let text = if whole {
-            std::str::from_utf8(&self.body).ok()
-        } else {
-            None
+    /// Prints the reply's object. A reply that does not fit into it fails the command.
+    fn json(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session, sink: &mut Sink) {
+        let refusal = (self.bytes > json_reply::BODY_BYTES_MAX).then(|| json_reply::too_large(self.bytes));
+        let (status, note) = match &refusal {
+            Some(why) if status.is_ok() => (json_reply::TOO_LARGE.to_owned(), &**why),
+            _ => (status.to_string(), note),
         };
-        let hex = || format!("{:x}", self.body);
         let sent_at = self.request_sent_at.remove(&seq).unwrap_or(now);
-        let reply = JsonReply {
+        let head = Head {
             seq,
-            status: status.to_string(),
+            status,
             bytes: self.bytes,
-            elapsed_ms: now.since(sent_at).as_micros() as f64 / 1000.0,
+            elapsed_ms: json::millis(now.since(sent_at)),
             slot: session.slot_name(),
-            body: text,
-            body_hex: (whole && text.is_none()).then(hex),
-            note,
         };
-        self.gathered.extend_from_slice(json::line(&reply).as_bytes());
+        self.gathered.extend_from_slice(head.start().as_bytes());
+        if self.body.len() > GATHER_BYTES_MAX {
+            self.flush(sink);
+            sink.write_json_body(take(&mut self.body).freeze());
+        } else if refusal.is_none() {
+            json_reply::write_body(&self.body, &mut (&mut self.gathered).writer()).expect("memory accepts every write");
+        }
+        self.gathered.extend_from_slice(json_reply::end(note).as_bytes());
+        if let Some(why) = &refusal {
+            self.say(seq, why, sink);
+            if self.exit == Exit::Success {
+                self.exit = Exit::HandlerFailed;
+            }
+        }
     }
 
     /// Writes the collected output.

@@ -157,6 +157,39 @@ fn json_does_not_count_the_time_between_requests() {
 }
 
 #[test]
+fn json_carries_large_replies_in_order() {
+    let host = Host::with_script(
+        1,
+        &[],
+        r#"yes "$(cat)" | head -c 1100000; [ $ZHIT_SEQ != 3 ] || exit 3"#,
+    );
+    let client = host.client(&["--json", "\"ä"]).arg(OsStr::from_bytes(b"\xf1"));
+    let seen = objects(&client.arg("x").run().code(1).text());
+    assert_eq!(seen.len(), 3);
+    assert!(seen[0]["body"] == "\"ä\n".repeat(275_000));
+    assert!(seen[1]["body_hex"] == "f10a".repeat(550_000));
+    assert!(seen[2]["body"] == "x\n".repeat(550_000));
+    assert!(seen[2]["note"].as_str().is_some_and(|note| note.contains("exit 3")));
+    host.stop();
+}
+
+#[test(wide("CPU time"))]
+fn json_fails_for_a_reply_above_64_mib() {
+    const LIMIT: usize = 64 << 20;
+    let host = Host::with_script(1, &[], "head -c $(cat) /dev/zero | tr '\\0' x");
+    let whole = host.client(&["--json", &LIMIT.to_string()]).run().code(0).quiet();
+    assert_eq!(objects(&whole.text())[0]["body"].as_str().map(str::len), Some(LIMIT));
+    for (flags, code) in [(&[][..], 1), (&["--exit-status"], 255)] {
+        let client = host.client(&[flags, &["--json", &(LIMIT + 1).to_string()]].concat());
+        let object = &objects(&client.run().code(code).says("omit --json").text())[0];
+        assert_eq!(object["status"], "too large");
+        assert_eq!(object["bytes"], LIMIT + 1);
+        assert_eq!((object.get("body"), object.get("body_hex")), (None, None));
+    }
+    host.stop();
+}
+
+#[test]
 fn json_has_one_object_for_each_reply() {
     let script = "cat; [ $ZHIT_SEQ != 2 ] || exit 3";
     let host = Host::with_script(1, &[], script);
