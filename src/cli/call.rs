@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::client::HitUse;
-use crate::client::call::{Arguments, Call, Download};
+use crate::client::call::{Arguments, Call, Download, Empty};
 use crate::os::read_limited;
 use crate::term::note;
 
@@ -18,6 +18,7 @@ const NO_CALL: [&str; 8] = [
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Call a library's methods")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct CallArgs {
     /// List the methods of a C, C++ or Python server
     #[arg(long, conflicts_with_all = ["requests", "call", "object", "into"], conflicts_with_all = NO_CALL)]
@@ -47,16 +48,20 @@ pub(super) struct CallArgs {
     last: bool,
     /// Write the bytes that the method streams or returns to FILE
     ///
-    /// A regular file is replaced only on success. If the method produces text or a collection instead of bytes, the
-    /// exit code is 1. With -, the bytes go to stdout and no other value is printed.
+    /// A regular file is replaced only on success. If the method neither streams nor returns bytes, the exit code is 1.
+    /// With -, the bytes go to stdout and no other value is printed.
     ///
     /// zhit syncs a temporary file and renames it, keeping the old file's mode and ACL. If that is impossible, as for a
     /// single-file mount, it overwrites FILE instead. If that fails too, the error says where the result is.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with_all = NO_CALL)]
     into: Option<PathBuf>,
-    /// With --into, fail and keep the file if the method produces no bytes
+    /// With --into, empty the file if the method streams nothing and returns null, true or 0
     ///
-    /// Otherwise, a result of null, true or 0 counts as an empty stream, and empties the file with a warning.
+    /// Generators and C++ streams announce an empty stream by themselves. Use this for a C method that sends no empty
+    /// piece, or for a server of zhit 0.17.0.
+    #[arg(hide_short_help = true, long, requires = "into", conflicts_with_all = ["methods", "no_empty"], conflicts_with_all = NO_CALL)]
+    allow_empty: bool,
+    /// With --into, fail and keep the file even if the method streams or returns empty bytes
     #[arg(hide_short_help = true, long, requires = "into", conflicts_with = "methods", conflicts_with_all = NO_CALL)]
     no_empty: bool,
 }
@@ -97,7 +102,11 @@ impl CallArgs {
             arguments,
             object: self.object,
             download: self.into.map(download),
-            refuses_empty: self.no_empty,
+            empty: match (self.no_empty, self.allow_empty) {
+                (true, _) => Empty::Never,
+                (false, false) => Empty::IfSent,
+                (false, true) => Empty::Always,
+            },
             closes: owns_hit || self.last,
         }))
     }

@@ -38,14 +38,14 @@ pub use self::conversation::{Call, Conversation, Download, Step};
 use self::converter::{Converter, Event};
 use self::destination::Destination;
 pub use self::printing::Stream;
-use self::results::Arrival;
+pub use self::results::Empty;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
 use crate::os::Waker;
 use crate::os::signals::Stop;
 use crate::term::exit::{ExitError, Failure};
-use crate::term::{Format, Output, note, print};
+use crate::term::{Format, Output, print};
 
 /// Connects a [`Conversation`] to the client's input and output.
 pub(super) struct CallMode {
@@ -55,7 +55,7 @@ pub(super) struct CallMode {
     /// What to send next, until the source has taken it.
     step: Option<Step>,
     file: Option<Destination>,
-    refuses_empty: bool,
+    empty: Empty,
 }
 
 impl CallMode {
@@ -65,14 +65,14 @@ impl CallMode {
             Some(Download::File(path)) => Some(Destination::open(path, stop)?),
             Some(Download::Stdout) | None => None,
         };
-        let refuses_empty = call.refuses_empty;
+        let empty = call.empty;
         let (conversation, first) = Conversation::start(call, format);
         Ok(Self {
             converter: Converter::new(conversation),
             piece: None,
             step: Some(first),
             file,
-            refuses_empty,
+            empty,
         })
     }
 
@@ -84,7 +84,7 @@ impl CallMode {
             piece: None,
             step: Some(step),
             file: None,
-            refuses_empty: false,
+            empty: Empty::default(),
         }
     }
 
@@ -181,31 +181,9 @@ impl CallMode {
     }
 
     fn keep_download(&mut self) -> Result<(), Failure> {
-        let refuse = |why: &str| Err(ExitError::with(Exit::HandlerFailed, why));
-        let arrival = self.converter.conversation().arrival();
-        if arrival == Arrival::OtherValues {
-            return refuse(
-                "cannot use --into: the method ran, but neither streamed nor returned bytes; redirect stdout instead",
-            );
+        if let Some(why) = self.converter.conversation().arrival().refusal(self.empty) {
+            return Err(ExitError::with(Exit::HandlerFailed, why));
         }
-        if self.refuses_empty && arrival != Arrival::Bytes {
-            return refuse(
-                "cannot store the result: the method ran, but produced no bytes; to accept that, omit --no-empty",
-            );
-        }
-        let Some(file) = self.file.take() else { return Ok(()) };
-        let emptied = if arrival == Arrival::Nothing {
-            file.path_with_content()
-        } else {
-            None
-        };
-        file.keep()?;
-        if let Some(path) = emptied {
-            note(&format_args!(
-                "client: emptied {}, because the method produced no bytes; to fail and keep the file instead, add --no-empty",
-                path.display()
-            ));
-        }
-        Ok(())
+        self.file.take().map_or(Ok(()), Destination::keep)
     }
 }

@@ -59,17 +59,20 @@ fn a_download_replaces_its_file_only_on_success() {
 }
 
 #[test(wide("CPU time"))]
-fn into_truncates_the_file_only_if_the_result_can_mean_an_empty_stream() {
+fn without_a_piece_into_empties_the_file_only_with_allow_empty_and_a_fitting_result() {
     let host = Host::serving(1, &["--", "sh", "-c", "cat \"$ROOM/reply\""]);
     let file = host.room().join("out").display().to_string();
     for (values, code, content) in [(["false", "-1", "42"], 1, "old"), (["null", "true", "0"], 0, "")] {
         for value in values {
             fs::write(&file, "old").unwrap();
             fs::write(host.room().join("reply"), format!("{{\"value\":{value}}}\n")).unwrap();
-            let ended = host.client(&["--call", "export", "--into", &file]).run().code(code);
+            let words = ["--call", "export", "--into", &file];
+            let ended = host.client(&words).run().code(1);
             if code == 0 {
-                ended.says("emptied").says("add --no-empty");
+                ended.says("add --allow-empty");
             }
+            assert_eq!(fs::read_to_string(&file).unwrap(), "old", "{value}");
+            host.client(&words).arg("--allow-empty").run().code(code);
             assert_eq!(fs::read_to_string(&file).unwrap(), content, "{value}");
         }
     }
@@ -96,11 +99,8 @@ fn no_empty_keeps_the_file_unless_bytes_arrive() {
         .code(0)
         .quiet();
     assert_eq!(fs::read_to_string(&file).unwrap(), "new");
-    // There is no warning if the method sends an empty piece, or if the file was empty anyway.
-    for pieces in [empty_piece, ""] {
-        export(pieces, &[]).code(0).quiet();
-        assert_eq!(fs::read_to_string(&file).unwrap(), "");
-    }
+    export(empty_piece, &[]).code(0).quiet();
+    assert_eq!(fs::read_to_string(&file).unwrap(), "");
     host.stop();
 }
 

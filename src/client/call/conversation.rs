@@ -17,7 +17,7 @@ use super::document::Value;
 use super::json::Json;
 use super::printing::{Printing, Stream};
 use super::reader::{Message, Reader};
-use super::results::{Arrival, Role};
+use super::results::{Arrival, Empty, Role};
 use super::values::marker_of;
 use crate::term::Format;
 
@@ -46,8 +46,8 @@ pub struct Call {
     pub object: Option<u64>,
     /// Where pieces go. Without it, the call does not accept them.
     pub download: Option<Download>,
-    /// Whether an empty download is an error (`--no-empty`).
-    pub refuses_empty: bool,
+    /// When the download may be empty.
+    pub empty: Empty,
     /// Whether to close the instance afterwards.
     pub closes: bool,
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::FileTypeExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use rustix::fs::{Access, Mode, OFlags, access, fcntl_setfl};
@@ -80,12 +80,6 @@ impl Destination {
 
     pub(super) fn writer(&self) -> Arc<NamedFile> {
         Arc::clone(&self.file)
-    }
-
-    /// The path of the file, if [`keep`](Self::keep) would replace any content.
-    pub(super) fn path_with_content(&self) -> Option<PathBuf> {
-        let has_content = self.replacement.as_ref()?.target_has_content();
-        has_content.then(|| self.file.path.clone())
     }
 
     /// Puts the file in place. Everything must have been written.

@@ -56,10 +56,6 @@ impl Replacement {
         Ok((replacement, file))
     }
 
-    pub(super) fn target_has_content(&self) -> bool {
-        fs::metadata(&self.target).is_ok_and(|found| found.len() > 0)
-    }
-
     /// Puts the complete temporary `file` in place. A target that cannot be renamed over, such as a mount point, is
     /// overwritten instead.
     pub(super) fn commit(mut self, file: &File) -> io::Result<()> {

@@ -22,6 +22,37 @@ pub(super) enum Arrival {
     OtherValues,
 }
 
+/// When `--into` accepts a download without bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Empty {
+    /// `--no-empty`.
+    Never,
+    /// If the method sent an empty piece, or returned empty bytes.
+    #[default]
+    IfSent,
+    /// `--allow-empty`: even if it sent nothing.
+    Always,
+}
+
+impl Arrival {
+    /// Says why the download must not be stored.
+    pub(super) const fn refusal(self, empty: Empty) -> Option<&'static str> {
+        match (self, empty) {
+            (Self::OtherValues, _) => Some(
+                "cannot use --into: the method ran, but neither streamed nor returned bytes; redirect stdout instead",
+            ),
+            (Self::Nothing | Self::EmptyPieces, Empty::Never) => {
+                Some("cannot store the result: the method ran, but produced no bytes; to accept that, omit --no-empty")
+            }
+            (Self::Nothing, Empty::IfSent) => Some(
+                "cannot store the result: the method ran, but neither streamed nor returned bytes; \
+                 if that means an empty file, add --allow-empty",
+            ),
+            (Self::Nothing, Empty::Always) | (Self::Unwanted | Self::EmptyPieces | Self::Bytes, _) => None,
+        }
+    }
+}
+
 /// What the value of a reply is.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
@@ -81,10 +112,7 @@ impl Results {
             Role::Signatures => self.signatures(value, line, decoder),
             Role::Result => self.result(value, decoder),
             Role::Item => self.item(value, decoder),
-            Role::Batch => value
-                .items()
-                .ok_or("its batch is not an array")?
-                .try_for_each(|item| self.item(item, decoder)),
+            Role::Batch => self.batch(value, decoder),
             Role::GeneratorResult if self.format == Some(Format::Json) && value.kind() != Kind::Null => {
                 self.value("value", value, decoder)
             }
@@ -98,13 +126,24 @@ impl Results {
             if is_bytes(value) {
                 return self.download(value, decoder);
             }
-            // A method that streams an empty file sends no piece, and may report success or a count of 0. Any other
-            // result, such as false or -1, must not empty the file.
+            // A method that streams an empty file without a piece may report success or a count of 0. Any other result,
+            // such as false or -1, must not empty the file, even with `--allow-empty`.
             if !matches!(value.written, b"null" | b"true" | b"0") {
                 self.arrival = Arrival::OtherValues;
             }
         }
         self.value("value", value, decoder)
+    }
+
+    fn batch(&mut self, batch: Value<'_>, decoder: &mut Decoder<'_>) -> Result<(), String> {
+        for item in batch.items().ok_or("its batch is not an array")? {
+            self.item(item, decoder)?;
+        }
+        // Only a generator without items has an empty first batch, which stands for its empty piece.
+        if self.arrival == Arrival::Nothing {
+            self.arrival = Arrival::EmptyPieces;
+        }
+        Ok(())
     }
 
     /// Only Python turns items into pieces by itself.

@@ -44,9 +44,38 @@ def test_bytes_without_pieces_go_to_the_file(client, target):
     assert target.read_bytes() == b"no piece"
 
 
+def test_a_method_that_sends_nothing_empties_the_file_only_with_allow_empty(client, target):
+    client.fails("--call", "nothing", "--into", "out/file", says=("add --allow-empty",))
+    assert target.read_bytes() == b"old"
+    client.call("nothing", "--into", "out/file", "--allow-empty")
+    assert target.read_bytes() == b""
+
+
+@pytest.mark.parametrize("words", [("unwritten", ":=0"), ("countdown", ":=0"), ("raw", "@/dev/null")], ids=["stream", "generator", "bytes"])
+def test_an_empty_download_empties_the_file_unless_no_empty_forbids_it(client, target, words):
+    assert "omit --no-empty" in client.run("--call", *words, "--into", "out/file", "--no-empty", code=1)[1]
+    assert target.read_bytes() == b"old"
+    assert client.run("--call", *words, "--into", "out/file")[1] == ""
+    assert target.read_bytes() == b""
+
+
+def test_an_empty_stream_with_an_error_code_leaves_the_file_unchanged(client, target):
+    for code in ":=-1", ":=2":
+        client.run("--call", "unwritten", code, "--into", "out/file", code=1)
+    assert target.read_bytes() == b"old"
+
+
+def test_an_empty_generator_may_still_return_false_or_its_bytes(client_for, target):
+    client = client_for("python")
+    client.run("--call", "unwritten", ":=false", "--into", "out/file", code=1)
+    assert target.read_bytes() == b"old"
+    client.call("unwritten", "@/dev/stdin", "--into", "out/file", stdin=b"returned")
+    assert target.read_bytes() == b"returned"
+
+
 def test_a_dash_sends_only_the_bytes_to_stdout(client):
     equal_bytes(client.call("copy", "@-", "--into", "-", stdin=DATA), DATA)
-    assert client.call("copy", "@-", "--into", "-") == b""
+    assert client.call("copy", "@-", "--into", "-", "--allow-empty") == b""
     assert client.call("raw", "@/dev/stdin", "--into", "-", stdin=b"no piece") == b"no piece"
 
 

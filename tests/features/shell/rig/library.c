@@ -20,6 +20,11 @@ static void copy(zhit_call *c) {
     zhit_return_int64(c, size);
 }
 
+static void unwritten(zhit_call *c) {
+    zhit_send(c, "", 0);
+    zhit_return_int(c, zhit_int(c, 0));
+}
+
 static void half(zhit_call *c) {
     zhit_send(c, "half", 4);
     zhit_raise(c, "Broken", "no second half");
@@ -71,6 +76,7 @@ static const zhit_method methods[] = {
     {"create()", create},
     {"Counter.add(int number)", add},
     {"copy(stream source)", copy},
+    {"unwritten(int result)", unwritten},
     {"half()", half},
     {"countdown(int start)", countdown},
     {"echo(map<tuple<text|bytes, bool?, int64[], double[]>> value, bytes data)", echo},

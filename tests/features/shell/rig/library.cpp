@@ -50,6 +50,7 @@ int main() {
     server.function("hang()", hang);
     server.function("create()", [] { return std::make_unique<Counter>(); });
     server.function("copy(source)", copy_stream);
+    server.function("unwritten(result)", [](int result, std::ostream &out) { return out.flush(), result; });
     server.function("half()", half);
     server.generator("countdown(start)", countdown);
     return server.serve();

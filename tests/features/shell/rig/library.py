@@ -68,6 +68,10 @@ class Library:
             yield piece
         return size
 
+    def unwritten(self, result: object) -> Generator[bytes, None, object]:
+        yield from ()
+        return result
+
     def half(self) -> Iterator[bytes]:
         yield b"half"
         raise Broken("no second half")
