@@ -242,8 +242,8 @@ fn the_end_of_a_hit_closes_the_stdin_of_its_process() {
         "lines",
         "trap '' TERM; while :; do read -r line && echo $line; done",
     );
-    deaf.client(&["a"]).run().code(0);
-    deaf.client(&["--wait", "20s", "b"]).run().code(0).wrote("b\n");
+    deaf.client(&["a"]).run().code(1).says("zhit stopped sh");
+    deaf.client(&["--wait", "20s", "b"]).run().code(1).wrote("b\n");
     deaf.stop();
     host.stop();
 }

@@ -14,12 +14,13 @@
 //! | `printed` | remembers the output of those requests for errors and the log |
 //! | `start_up` | limits the start-up, and spares a program that is still starting |
 //! | `ending` | interrupts and stops the process, and reports the end of a request |
-//! | `verdict` | judges how the process ended |
+//! | `evidence`, `verdict` | judge how the process ended |
 //! | `remarks` | holds zhit's hints and warnings until the reply has room for them |
 //! | `unused` | watches a process that has no Hit |
 //! | `history` | decides whether a process may serve another Hit. Pure |
 
 mod ending;
+mod evidence;
 mod hidden;
 mod history;
 mod printed;
@@ -33,16 +34,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::message::{Channel, ProgramExit};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
+use self::evidence::Evidence;
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Reason, SlotFacts};
 use self::remarks::Remarks;
-use self::verdict::Verdict;
 use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};
 use super::sent::SentRequest;
@@ -74,7 +75,9 @@ pub struct Coprocess {
     history: History,
     /// Whether the process has written to stderr since it received its last request.
     has_stderr: bool,
-    verdict: Verdict,
+    evidence: Evidence,
+    /// Set once the process has ended.
+    verdict: Option<ProgramExit>,
     /// Hints and warnings for the client that are waiting for room.
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
@@ -204,7 +207,8 @@ impl Coprocess {
             hidden,
             history: History::default(),
             has_stderr: false,
-            verdict: Verdict::default(),
+            evidence: Evidence::default(),
+            verdict: None,
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: None,
@@ -253,7 +257,7 @@ impl Coprocess {
             }
             self.hidden.on_stderr(&bytes);
             if self.hidden.is_empty() && self.phase.lacks_request() {
-                self.verdict.on_stderr(&bytes);
+                self.evidence.on_stderr(&bytes);
             }
             if is_between_requests {
                 self.history.on_stray_output("stderr", &bytes);
@@ -329,7 +333,7 @@ impl RunningHandler for Coprocess {
         }
         let unreserved_room = room.saturating_sub(self.held().len());
         self.remarks.pass_on(unreserved_room, done);
-        done.end = self.end(now).inspect(|end| self.verdict.on_end(end));
+        done.end = self.end(now).inspect(|end| self.evidence.on_end(end));
     }
 
     fn linger(&mut self, longest: Duration) {

@@ -150,7 +150,12 @@ static void serve(const char *verb, long number) {
     } else {
         if (is(verb, "Late")) wait_for("waits", number, set_of(SIGUSR1, 0, 0));
         if (is(verb, "Stderr")) dprintf(STDERR_FILENO, "remark %ld.\n", number);
-        if (is(verb, "Spawn") && fork() == 0) hang();
+        if (is(verb, "Spawn") && fork() == 0) {
+            /* zhit would wait for a child that can still write the program's output. */
+            close(STDOUT_FILENO);
+            close(STDERR_FILENO);
+            hang();
+        }
         if (strstr(verb, "Reset")) strcpy(next_reset, verb);
         answer(body);
     }

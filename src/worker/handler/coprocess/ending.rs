@@ -199,7 +199,7 @@ impl Coprocess {
         if close_at.take_if(|at| *at <= now).is_some() {
             self.process.stdin.close();
             if self.process.is_running() {
-                self.verdict.on_end_of_input();
+                self.evidence.on_end_of_input();
             }
         }
         if *stop_at <= now {

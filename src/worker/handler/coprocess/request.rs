@@ -85,7 +85,7 @@ impl Coprocess {
         let is_written = self.hidden.is_empty() && sent.write(&mut self.process);
         if is_written {
             self.has_stderr = false;
-            self.verdict.on_request();
+            self.evidence.on_request();
             self.history.on_request();
         }
         is_written
@@ -119,7 +119,7 @@ impl Coprocess {
         }
         self.hidden.on_stdout(&mut bytes, &mut self.process);
         if let Phase::Retiring { .. } = self.phase {
-            self.verdict.on_farewell(&bytes);
+            self.evidence.on_farewell(&bytes);
         }
         if !bytes.is_empty() {
             self.on_stray_output(now, &bytes);

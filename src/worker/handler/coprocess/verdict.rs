@@ -5,82 +5,24 @@
 
 use humantime::format_duration;
 use tracing::warn;
+use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::{ExitVerdict, ProgramExit};
-use zhit_core::protocol::{Moment, Status};
-use zhit_core::slot::End;
 
-use super::printed::OutputTail;
 use super::{Coprocess, Phase};
 use crate::layout::{Ends, Framing};
 use crate::os::flood::may_log_line;
 use crate::worker::handler::leader::Exit;
 
-/// What the process has done since its last request, and the verdict on its exit.
-#[derive(Default)]
-pub(super) struct Verdict {
-    stdout: OutputTail,
-    stderr: OutputTail,
-    has_served: bool,
-    has_failed_request: bool,
-    /// Whether zhit closed its stdin while it was still running.
-    has_input_ended: bool,
-    /// An ended process can get further turns, but its exit is judged once.
-    exit: Option<ProgramExit>,
-}
-
-impl Verdict {
-    /// A request was written, so earlier output no longer explains anything.
-    pub(super) fn on_request(&mut self) {
-        self.stderr = OutputTail::default();
-        self.has_served = true;
-    }
-
-    pub(super) fn on_stderr(&mut self, bytes: &[u8]) {
-        self.stderr.push(bytes);
-    }
-
-    /// Takes output that the process wrote after it was asked to exit. Before any request, that is only its banner.
-    pub(super) fn on_farewell(&mut self, bytes: &[u8]) {
-        if self.has_served {
-            self.stdout.push(bytes);
-        }
-    }
-
-    pub(super) const fn on_end_of_input(&mut self) {
-        self.has_input_ended = true;
-    }
-
-    /// Notes the end of a request, of the process, or of both.
-    pub(super) fn on_end(&mut self, end: &End) {
-        // The program never sees a refused request, so that explains no exit code.
-        if !matches!(end.reply, None | Some((Status::Ok | Status::Refused, _))) {
-            self.has_failed_request = true;
-        }
-    }
-
-    /// Describes a failure. `how` is a phrase such as `sh ended (exit 1)`.
-    fn describe(&self, how: &str) -> String {
-        let when = if self.has_input_ended {
-            "at the end of its input"
-        } else {
-            "while no request was running"
-        };
-        match self.stderr.quoted() {
-            Some(stderr) => format!("{how} {when}; its stderr: {stderr}"),
-            None => format!("{how} {when}"),
-        }
-    }
-}
-
 impl Coprocess {
     /// The verdict on the process, once it has ended.
     pub fn program_exit(&self) -> Option<ProgramExit> {
-        self.verdict.exit.clone()
+        self.verdict.clone()
     }
 
     /// Judges the exit. Call this while the phase still shows what the process was doing.
     pub(super) fn judge_exit(&mut self, now: Moment, exit: Exit) {
-        if self.verdict.exit.is_some() {
+        // An ended process can get further turns, but its exit is judged once.
+        if self.verdict.is_some() {
             return;
         }
         let (verdict, note) = match &self.phase {
@@ -95,7 +37,7 @@ impl Coprocess {
                 None => (ExitVerdict::Clean, String::new()),
             },
         };
-        self.verdict.exit = Some(ProgramExit { verdict, note });
+        self.verdict = Some(ProgramExit { verdict, note });
     }
 
     /// Logs what went wrong after the last reply. Returns that note if the program may have lost work.
@@ -106,7 +48,7 @@ impl Coprocess {
                 warn!("{note}");
             }
         };
-        let is_retiring = matches!(self.phase, Phase::Retiring { .. }) && self.verdict.has_input_ended;
+        let is_retiring = matches!(self.phase, Phase::Retiring { .. }) && self.evidence.has_input_ended;
         if self.process.was_cut_short() {
             // With an exit wait of 0, the user has said that the program never exits by itself.
             if !is_retiring || self.exit_wait().is_zero() {
@@ -120,7 +62,7 @@ impl Coprocess {
             return Some(note).inspect(log);
         }
         if !exit.status.is_ok() {
-            let note = self.verdict.describe(&self.describe_exit(exit));
+            let note = self.evidence.describe(&self.describe_exit(exit));
             if !self.has_exited_at_start {
                 log(&note);
             }
@@ -130,9 +72,9 @@ impl Coprocess {
             return Some(note).inspect(log);
         }
         // Nothing but its position ties a line to its request, so a surplus one may be the real last reply.
-        if self.framing == Ends::Framed(Framing::Lines) && !self.verdict.stdout.is_empty() {
+        if self.framing == Ends::Framed(Framing::Lines) && !self.evidence.stdout.is_empty() {
             let output = self
-                .verdict
+                .evidence
                 .stdout
                 .quoted()
                 .unwrap_or_else(|| "a blank line".to_owned());
@@ -150,6 +92,6 @@ impl Coprocess {
     fn is_failure_expected(&self) -> bool {
         let is_last_reply_failed = matches!(&self.phase, Phase::ReadingRest((status, _), _) if !status.is_ok());
         let has_fixed_end = matches!(&self.framing, Ends::Marked(marks) if !marks.has_mark());
-        self.verdict.has_failed_request || is_last_reply_failed || has_fixed_end
+        self.evidence.has_failed_request || is_last_reply_failed || has_fixed_end
     }
 }
