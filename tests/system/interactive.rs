@@ -198,7 +198,7 @@ pub(crate) fn trials() -> Vec<Test> {
 
 /// Starts a host whose worker runs this program with the flags from the manual's table.
 fn serving(program: &str, variables: &str) -> Host {
-    serving_with(program, variables, "--grace 100ms --fail-on-stderr")
+    serving_with(program, variables, "--fail-on-stderr")
 }
 
 /// Like [`serving`], with other flags. `prefix` may contain shell commands as well as variables.
