@@ -216,7 +216,7 @@ fn a_process_that_exits_during_a_request_fails_it_and_ends_the_hit() {
 #[test(wide("real time"))]
 fn a_deadline_ends_the_process_and_its_hit() {
     let script = "while read -r line; do [ $line = slow ] && sleep 1000; echo $line; done";
-    let host = host_with_framing(1, &["--grace", "100ms"], "lines", script);
+    let host = host_with_framing(1, &["--grace", "100ms", "--exit-wait", AMPLE], "lines", script);
     let ended = host.client(&["--timeout", AMPLE, "a", "slow", "b"]).run();
     let ended = ended.says("request 2").says(&format!("deadline of {AMPLE} passed"));
     assert!(ended.code == 6 || ended.code == 124, "{}", ended.code);
