@@ -107,6 +107,12 @@ fn a_wait_ends_even_if_the_client_does_not_ask_again() {
     replay(&plan.parse().unwrap());
 }
 
+#[test]
+fn a_client_that_is_resuming_waits_a_whole_ttl_after_a_repeated_opened() {
+    let plan = "long PauseBroker(Short)@19 PauseWorker(Long)@5 KillBroker@4";
+    replay(&plan.parse().unwrap());
+}
+
 /// One host has lost its worker, and the other has vanished when the client turns to it for a last attempt.
 #[test]
 fn a_client_may_give_up_after_a_last_attempt_at_a_host_that_is_gone() {

@@ -91,6 +91,10 @@ impl Session {
             && opened.attempt <= self.numbers.attempt();
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
+        if is_mine && is_old && self.phase.open_hit().is_some_and(OpenHit::is_resuming) {
+            // This does not resume the Hit, but it is news of the slot, from which the ttl counts (rule N6).
+            self.silence.on_slot_answered(now);
+        }
         if !is_mine || is_old || self.is_holder() || self.is_closing() {
             return;
         }
