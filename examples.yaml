@@ -25,9 +25,8 @@ pools:
       timeout: 1m                    # for each request; clients can only choose a shorter time
       frame_max: 64KiB               # zhit refuses longer requests
   sqlite:
-    handler: [sqlite3]               # an interactive program; its clients can run code as the worker (docs/programs.md)
+    handler: [sqlite3, -bail]        # an interactive program; its clients can run code as the worker (docs/programs.md)
     request_end: ";\n.print {mark}"  # follows each request; the reply ends where the program prints the mark
-    fail_on_stderr: true
   pages:
     handler: {server: [./server, --cache], max_hits: 10000}   # starts once; serves each Hit on its own connection and thread
     slots: 16

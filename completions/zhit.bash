@@ -338,7 +338,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-v -h -V --cluster --host --key --layout --verbose --lines --fail-fast --no-fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --call --new --object --last --into --allow-empty --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --lines --fail-fast --no-fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --call --new --object --last --into --allow-empty --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1106,7 +1106,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --reuse --reuse-without-marks --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1362,7 +1362,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-v -h -V --cluster --host --key --layout --verbose --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --wait-for-server --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --reuse --reuse-without-marks --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --wait-for-server --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

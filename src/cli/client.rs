@@ -205,8 +205,8 @@ impl ClientArgs {
             Err("--init, --interrupt and --exit-wait need --local --handler; for a pool, give them to its workers")
         } else if lacks_handler && self.settings.values.worker.adds_newline {
             Err("--add-newline needs --local --handler; for a pool, give it to its workers")
-        } else if lacks_handler && program.fails_on_stderr {
-            Err("--fail-on-stderr needs --local --handler; for a pool, give it to its workers")
+        } else if lacks_handler && program.fails_on_stderr.is_some() {
+            Err("--fail-on-stderr and --no-fail-on-stderr need --local --handler; for a pool, give them to its workers")
         } else if lacks_handler && has_limit {
             Err("a client limits memory only with --local --handler; for a pool, give --kill-memory to its workers")
         } else if has_limit && !memory::can_measure() {

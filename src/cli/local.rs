@@ -69,6 +69,7 @@ fn run_in(
             place: options.place.clone(),
             timing: options.timing,
             pool: options.hit.pool.clone(),
+            is_pool_implied: false,
             settings: FixedSettings::of(settings),
             slots: 1,
             client_wait: None,
@@ -84,7 +85,7 @@ fn run_in(
             timeout_default: None,
             kill_memory: options.kill_memory,
             adds_newline: settings.worker.adds_newline,
-            fails_on_stderr: settings.program.fails_on_stderr,
+            fails_on_stderr: settings.program.fails_on_stderr == Some(true),
         },
         guests: BTreeSet::new(),
     };

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use zhit_core::protocol::{Timing, limits};
 
 use crate::layout::{
-    FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, PoolSize, ServerSettings, Settings, Source, reuse_doubts,
+    FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, PoolSize, ServerSettings, Settings, Source,
+    reuse_doubts, unsafe_reuse,
 };
 use crate::os::{descriptors_max, locate, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
@@ -62,6 +63,9 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     }
     handler.set_server_settings(with_capped_minimum(&settings))?;
     handler.set_lifecycle(&settings)?;
+    if let Some(cause) = unsafe_reuse(handler, &settings.program) {
+        return Err(cause);
+    }
     if settings.server.kill_memory.is_some() && !memory::can_measure() {
         let text = "cannot limit the memory: /proc does not show processes' memory and children here, as in gVisor; \
                     remove --kill-memory (kill_memory in the layout)";
@@ -138,6 +142,7 @@ pub(super) fn worker_options(
             place,
             timing,
             pool: name,
+            is_pool_implied: false,
             settings: FixedSettings::of(&settings),
             slots: used_slots,
             client_wait,
@@ -151,7 +156,7 @@ pub(super) fn worker_options(
             timeout_default: None,
             kill_memory: settings.server.kill_memory,
             adds_newline: settings.worker.adds_newline,
-            fails_on_stderr: settings.program.fails_on_stderr,
+            fails_on_stderr: settings.program.fails_on_stderr == Some(true),
             doubts: doubts.into_iter().map(|(_, warning)| warning).collect(),
         },
     })

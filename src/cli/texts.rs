@@ -47,7 +47,7 @@ zhit serve --listen app.sock --slots 8 -- python3 app.py
 Run a program for each request, up to four at a time
 zhit serve --listen app.sock --per-request --slots 4 -- base64
 Keep an unmodified program running for all callers
-zhit serve --listen app.sock --reuse --request-end 'echo {mark}' -- ./filter
+zhit serve --listen app.sock --reset '' --request-end 'echo {mark}' -- ./tool
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
 
@@ -103,7 +103,7 @@ zhit worker --slots 4 -- sort
 Serve requests with a shell pipeline
 zhit worker --pool count -- sh -c 'tr a-z A-Z | wc -c'
 Keep a sqlite3 session for each Hit
-zhit worker --request-end $';\\n.print {mark}' -- sqlite3 shop.db
+zhit worker --request-end $';\\n.print {mark}' -- sqlite3 -bail shop.db
 Start a program for each Hit; each line is a request
 zhit worker --framing lines --warm 1 -- python3 -u shell.py
 Try zhit without a program: each reply is World
@@ -129,7 +129,7 @@ zhit client --pool ./app.sock --call upper source@- --into out.txt < in.txt
 Send a request that begins with a dash
 zhit client -- --version
 Use one Hit for two commands
-zhit client --hold -- bash -c 'zhit client begin; zhit client commit'
+zhit client --hold -- sh -ec 'zhit client begin; zhit client commit'
 Keep a Hit open until no command has used it for an hour
 zhit client --open --ttl 1h
 

@@ -20,8 +20,12 @@ use crate::worker::WorkerOptions;
 #[command(group = ArgGroup::new("ends").args(["framing", "request_end", "reply_end"]).multiple(true))]
 pub(super) struct WorkerArgs {
     /// Pool that this worker joins [default: default]
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_POOL, hide_default_value = true, value_parser = Name::read)]
-    pub(super) pool: String,
+    ///
+    /// Any pool except `default` requires a handler, from the flags or the layout. Without this flag, a worker that
+    /// does not take its handler from the layout refuses to start if another on this host serves `default` with a
+    /// different command or directory.
+    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    pool: Option<String>,
     /// Start CMD once, as a server for all Hits
     ///
     /// zhit opens a connection to it for each Hit. CMD inherits a listening socket as file descriptor 3, and must serve
@@ -33,8 +37,8 @@ pub(super) struct WorkerArgs {
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program
     ///
-    /// Given no program or builtin, the worker takes the pool's handler from the layout. If the layout has no pools, it
-    /// uses `hello`.
+    /// Given no program or builtin, the worker takes the pool's handler from the layout. If the layout has no pools,
+    /// the pool `default` uses `hello`.
     #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines", "warm"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit, with this framing
@@ -57,6 +61,10 @@ impl HasSettings for WorkerArgs {
 }
 
 impl WorkerArgs {
+    pub(super) fn pool(&self) -> &str {
+        self.pool.as_deref().unwrap_or(DEFAULT_POOL)
+    }
+
     /// Whether the flags name a handler, so that the worker needs none from the layout.
     pub(super) fn has_handler(&self) -> bool {
         !self.cmd.is_empty() || self.builtin.is_some() || self.connect.is_some()
@@ -79,6 +87,10 @@ pub(super) fn options(
     }
     let names_handler = args.has_handler();
     let lacks_handler = !names_handler && layout.pools.is_empty();
+    let pool = args.pool().to_owned();
+    if lacks_handler && pool != DEFAULT_POOL {
+        return Err(explain_missing_handler(&pool, &place));
+    }
     let from_flags = match (args.builtin, args.connect, program(args.cmd)?) {
         (Some(builtin), ..) => Some(Handler::Builtin(builtin)),
         (_, Some(address), _) => Some(Handler::connected(address)),
@@ -89,13 +101,23 @@ pub(super) fn options(
     let mut handler = match from_flags {
         Some(handler) => handler.framed(args.framing, marks, flags.program.warm, None)?,
         None if lacks_handler => Handler::default(),
-        None => handler_of(&args.pool, layout)?,
+        None => handler_of(&pool, layout)?,
     };
-    let keys = resolve::inherited_keys(layout.pools.get(&args.pool), &handler, names_handler, &place);
+    let keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
     let settings = resolve::settings(flags, keys, &mut handler)?;
-    let mut options = resolve::worker_options(settings, place, args.pool, handler, timing, layout)?;
+    let mut options = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
     options.reloadable.lacks_handler = lacks_handler;
+    options.fixed.is_pool_implied = args.pool.is_none() && (names_handler || lacks_handler);
     Ok(options)
+}
+
+/// The error for a named pool without a handler. The default builtin would answer its requests with "World".
+fn explain_missing_handler(pool: &str, place: &PlaceInCluster) -> String {
+    let (cause, advice) = match place.layout {
+        Some(_) => ("the layout has no pools", "check that the file is complete"),
+        None => ("it has no handler", "name its layout with --layout"),
+    };
+    format!("cannot serve pool {pool}: {cause}; {advice}, or add -- CMD or --builtin hello")
 }
 
 /// The program given after `--`, or `None` if there is none.

@@ -6,7 +6,7 @@ use zhit_core::key::PublicKey;
 
 use super::kind::is_stored;
 use super::read::names;
-use super::reuse_doubts::reuse_doubts;
+use super::reuse_doubts::{reuse_doubts, unsafe_reuse};
 use super::{Layout, Mode};
 
 /// The public keys in zhit's documentation and examples.
@@ -172,6 +172,16 @@ pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     layout.pools.iter().flat_map(|(name, pool)| {
         let doubts = reuse_doubts(&pool.handler, pool.has_overruled_reuse).into_iter();
         doubts.map(move |(key, warning)| (path(["pools", name, key]), format!("pools.{name}: {warning}")))
+    })
+}
+
+/// Finds pools whose workers [refuse to reuse](unsafe_reuse) the program, unless their flags permit it.
+pub fn unsafely_reused(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
+    layout.pools.iter().filter_map(|(name, pool)| {
+        let program = &pool.settings.program;
+        let cause = unsafe_reuse(&pool.handler, program)?;
+        let key = if program.reset.is_some() { "reset" } else { "reuse" };
+        Some((path(["pools", name, key]), format!("pools.{name}: {cause}")))
     })
 }
 

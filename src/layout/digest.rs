@@ -22,8 +22,8 @@ use zhit_core::protocol::mesh::LayoutDigest;
 use zhit_core::protocol::message::Admitted;
 
 use super::{
-    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, PoolSize, RecordedHits, Recording,
-    ServerAddress, ServerSettings, ServerSource,
+    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, OnStderr, Pool, PoolSize, RecordedHits,
+    Recording, ServerAddress, ServerSettings, ServerSource,
 };
 use crate::net::Address;
 
@@ -113,6 +113,7 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
     let mut lines = Vec::new();
     for setting in pool.settings.given() {
         let is_fixed_for_server = pool.handler.is_started_server() && FIXED_FOR_SERVERS.contains(&setting.name);
+        // A pool with any other handler has this setting only if it is true.
         let is_in_marks = setting.name == "fail_on_stderr" && matches!(pool.handler, Handler::Coprocess { .. });
         if !is_fixed_for_server && !is_in_marks && !FIXED_FOR_POOLS.contains(&setting.name) {
             let value = setting.exact_value(&pool.settings);
@@ -209,12 +210,12 @@ fn handler(value: &Handler) -> String {
             framing,
             warm,
             frame_max,
-            // `newer_settings` covers these.
-            lifecycle: _,
+            // `newer_settings` covers the rest of it.
+            lifecycle,
         } => format!(
             "Coprocess {{ program: {}, framing: {}, warm: {warm}, frame_max: {frame_max} }}",
             handler(program),
-            ends(framing)
+            ends(framing, lifecycle.on_stderr)
         ),
         Handler::Server(server) => format!(
             "Server(Server {{ source: {}, framing: {} }})",
@@ -235,14 +236,17 @@ const fn builtin(builtin: Builtin) -> &'static str {
     }
 }
 
-fn ends(ends: &Ends) -> String {
+/// A missing `fail_on_stderr` counts as false, although it may mean true: in 0.17.0, both meant the same.
+fn ends(ends: &Ends, on_stderr: OnStderr) -> String {
     match ends {
         Ends::Framed(Framing::Lines) => "Lines".to_owned(),
         Ends::Framed(Framing::Netstring) => "Netstring".to_owned(),
         Ends::Framed(Framing::U32) => "U32".to_owned(),
         Ends::Marked(marks) => format!(
             "Marks {{ request_end: {:?}, reply_end: {:?}, fails_on_stderr: {} }}",
-            marks.request_end, marks.reply_end, marks.fails_on_stderr
+            marks.request_end,
+            marks.reply_end,
+            on_stderr == OnStderr::Fail
         ),
     }
 }

@@ -12,7 +12,7 @@ use zhit_core::text::Choice;
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::entries::optional;
 use super::kind::{Kind, Parsed, is_stored};
-use super::lifecycle::{Lifecycle, Reuse, refuse_limits};
+use super::lifecycle::{Lifecycle, OnStderr, Reuse, refuse_limits};
 use super::marks::Marks;
 use super::scalars::OneOf;
 use super::settings::{Key, KeyReader, ServerSettings, SettingKeys, Settings, key_names};
@@ -86,6 +86,13 @@ pub enum Ends {
     Framed(Framing),
     /// The program is interactive, and prints a marker after each reply.
     Marked(Arc<Marks>),
+}
+
+impl Ends {
+    /// Whether each reply ends with a random number, which ties it to its request.
+    pub fn has_mark(&self) -> bool {
+        matches!(self, Self::Marked(marks) if marks.has_mark())
+    }
 }
 
 /// A value of `framing`: how pipes or sockets separate requests and replies.
@@ -312,7 +319,7 @@ impl Handler {
     /// # Errors
     /// If one of them cannot work with this handler.
     pub fn set_lifecycle(&mut self, settings: &Settings) -> Result<(), String> {
-        if settings.program.fails_on_stderr && !self.can_fail_on_stderr() {
+        if settings.program.fails_on_stderr == Some(true) && !self.can_fail_on_stderr() {
             let text = "cannot use --fail-on-stderr (fail_on_stderr in the layout): it works only with a program that starts \
                         for each request or has --request-end or --reply-end; remove it";
             return Err(text.to_owned());
@@ -328,12 +335,19 @@ impl Handler {
         refuse_limits(settings)
     }
 
-    fn can_fail_on_stderr(&self) -> bool {
+    const fn can_fail_on_stderr(&self) -> bool {
         match self {
             Self::Command(_) | Self::Shell(_) => true,
-            // A flag does not change the marks of a pool's handler.
-            Self::Coprocess { framing, .. } => matches!(framing, Ends::Marked(marks) if marks.fails_on_stderr),
+            Self::Coprocess { framing, .. } => matches!(framing, Ends::Marked(_)),
             Self::Builtin(_) | Self::Server(_) => false,
+        }
+    }
+
+    /// How stderr affects the requests of a co-process. Other handlers never fail on it by default.
+    pub fn on_stderr(&self) -> OnStderr {
+        match self {
+            Self::Coprocess { lifecycle, .. } => lifecycle.on_stderr,
+            _ => OnStderr::Ignore,
         }
     }
 

@@ -21,8 +21,48 @@ pub struct Lifecycle {
     pub interrupts: bool,
     /// How long the program may run after the end of its input, if the user has set a limit.
     pub exit_wait: Option<Duration>,
+    /// Whether output on stderr fails a request.
+    pub on_stderr: OnStderr,
     /// `None` if the program exits with its Hit.
     pub reuse: Option<Reuse>,
+}
+
+/// What happens to a request during which a co-process writes to stderr.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnStderr {
+    /// Its result does not change.
+    #[default]
+    Ignore,
+    /// It fails, because the user asked for that.
+    Fail,
+    /// It fails, because the program prints no `{status}` and the user has made no choice.
+    FailByDefault,
+}
+
+impl OnStderr {
+    /// `chosen` is the value of `fail_on_stderr`, if the user has set it.
+    pub fn new(chosen: Option<bool>, ends: &Ends) -> Self {
+        match (chosen, ends) {
+            (Some(true), Ends::Marked(_)) => Self::Fail,
+            (None, Ends::Marked(marks)) if !marks.has_status() => Self::FailByDefault,
+            _ => Self::Ignore,
+        }
+    }
+
+    /// Whether the request fails.
+    pub const fn fails(self) -> bool {
+        !matches!(self, Self::Ignore)
+    }
+
+    /// The end of the error about such a request.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::FailByDefault => {
+                "; if that is harmless, give the worker --no-fail-on-stderr (fail_on_stderr: false in the layout)"
+            }
+            Self::Ignore | Self::Fail => "",
+        }
+    }
 }
 
 /// The settings for a program that is kept for later Hits.
@@ -45,6 +85,11 @@ impl Lifecycle {
     /// If a setting cannot work with this handler.
     pub(super) fn new(settings: &Settings, ends: Option<&Ends>) -> Result<Self, String> {
         let program = &settings.program;
+        if program.may_reuse_without_marks && !program.keeps_program() {
+            let text = "cannot use --reuse-without-marks (reuse_without_marks in the layout): it only permits --reuse, which is \
+                        missing; add --reuse, or remove it";
+            return Err(text.to_owned());
+        }
         let Some(ends) = ends else {
             let given = [
                 ("reset", program.reset.is_some()),
@@ -61,7 +106,7 @@ impl Lifecycle {
                 )),
             };
         };
-        let has_mark = matches!(ends, Ends::Marked(marks) if marks.has_mark());
+        let has_mark = ends.has_mark();
         if program.interrupts && !has_mark {
             let text = "cannot use --interrupt (interrupt in the layout): only a {mark} shows that the program has recovered; put one \
                         in --request-end and --reply-end, or remove it";
@@ -91,7 +136,8 @@ impl Lifecycle {
             ));
         }
         let reuse = Reuse {
-            reset: program.reset.clone(),
+            // This opts out of a reset. Sending an empty line would make gdb repeat the last Hit's command.
+            reset: program.reset.clone().filter(|text| !(has_mark && text.is_empty())),
             max_hits: settings.server.max_hits,
             max_memory: settings.server.max_memory,
             shrink_after: settings.server.shrink_after.unwrap_or(SHRINK_AFTER),
@@ -100,6 +146,7 @@ impl Lifecycle {
             init: program.init.clone(),
             interrupts: program.interrupts,
             exit_wait: program.exit_wait,
+            on_stderr: OnStderr::new(program.fails_on_stderr, ends),
             reuse: program.keeps_program().then_some(reuse),
         })
     }
@@ -171,7 +218,7 @@ impl Kind for HiddenText {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::{Layout, parse};
+    use crate::layout::{Layout, changes, parse};
 
     fn layout(keys: &str) -> Layout {
         let text = format!("cluster: a\npools:\n  p: {{handler: [sh], request_end: 'echo {{mark}}', {keys}}}\n");
@@ -193,6 +240,27 @@ mod tests {
     }
 
     #[test]
+    fn stderr_fails_a_request_unless_there_is_a_status_or_the_user_objects() {
+        for (keys, wanted) in [
+            ("", OnStderr::FailByDefault),
+            ("reply_end: EOS", OnStderr::FailByDefault),
+            ("fail_on_stderr: true", OnStderr::Fail),
+            ("fail_on_stderr: false", OnStderr::Ignore),
+            ("reply_end: '{mark} {status}'", OnStderr::Ignore),
+            ("reply_end: '{mark} {status}', fail_on_stderr: true", OnStderr::Fail),
+        ] {
+            assert_eq!(layout(keys).pools["p"].handler.on_stderr(), wanted, "{keys}");
+        }
+    }
+
+    #[test]
+    fn fail_on_stderr_false_is_a_change_that_the_digest_does_not_show() {
+        let [absent, off] = ["", "fail_on_stderr: false"].map(layout);
+        assert_eq!(absent.digest(), off.digest());
+        assert!(changes(&absent, &off)[0].starts_with("pool p has changed"));
+    }
+
+    #[test]
     fn each_key_counts_in_the_digest_only_if_it_is_set() {
         let digest = |keys| layout(keys).digest();
         assert_eq!(digest("reuse: false, interrupt: false"), digest(""));
@@ -204,6 +272,7 @@ mod tests {
             "interrupt: true",
             "exit_wait: 0",
             "reuse: true",
+            "reuse: true, reuse_without_marks: true",
             "reuse: true, max_hits: 5",
             "reuse: true, max_memory: 1GiB",
             "reuse: true, shrink_after: 1m",

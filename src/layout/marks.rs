@@ -16,8 +16,6 @@ pub struct Marks {
     pub request_end: Option<String>,
     /// What the program prints after each reply, without the newline.
     pub reply_end: String,
-    /// Whether a request fails if the program writes to stderr.
-    pub fails_on_stderr: bool,
 }
 
 impl Marks {
@@ -30,11 +28,7 @@ impl Marks {
     ///
     /// # Errors
     /// If the end of a reply could never be found, or would be ambiguous.
-    pub fn new(
-        request_end: Option<String>,
-        reply_end: Option<String>,
-        fails_on_stderr: bool,
-    ) -> Result<Option<Self>, String> {
+    pub fn new(request_end: Option<String>, reply_end: Option<String>) -> Result<Option<Self>, String> {
         if request_end.is_none() && reply_end.is_none() {
             return Ok(None);
         }
@@ -53,11 +47,7 @@ impl Marks {
         } else if has_mark && reply_end.starts_with(Self::STATUS) {
             "a leading {status} would absorb the reply's last digits; print the mark first, as in '{mark} {status}'"
         } else {
-            return Ok(Some(Self {
-                request_end,
-                reply_end,
-                fails_on_stderr,
-            }));
+            return Ok(Some(Self { request_end, reply_end }));
         };
         Err(format!("cannot find the end of a reply: {cause}"))
     }
@@ -79,6 +69,11 @@ impl Marks {
     /// Whether replies end with a random number, rather than with a fixed line.
     pub fn has_mark(&self) -> bool {
         self.reply_end.contains(Self::MARK)
+    }
+
+    /// Whether the program prints an exit code after each reply.
+    pub fn has_status(&self) -> bool {
+        self.reply_end.contains(Self::STATUS)
     }
 }
 

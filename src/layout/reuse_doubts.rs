@@ -1,14 +1,15 @@
-//! Finds settings of a reused program that are valid, but unsafe or probably not what the user meant.
+//! Finds settings of a reused program that are valid in a layout, but unsafe or probably not what the user meant.
 
 use super::handler::{Ends, Framing, Handler};
+use super::settings::ProgramSettings;
 
 /// The words that YAML files use for a switch.
 const BOOLEANS: [&str; 6] = ["true", "false", "yes", "no", "on", "off"];
 
-/// Returns a warning for each such setting, with the key that it concerns. `has_overruled_reuse` is
+/// Returns a warning for each misleading setting, with the key that it concerns. `has_overruled_reuse` is
 /// [that of the handler's pool](super::Pool::has_overruled_reuse).
 pub fn reuse_doubts(handler: &Handler, has_overruled_reuse: bool) -> Vec<(&'static str, String)> {
-    let Handler::Coprocess { framing, lifecycle, .. } = handler else {
+    let Handler::Coprocess { lifecycle, .. } = handler else {
         return Vec::new();
     };
     let reset = lifecycle.reuse.as_ref().and_then(|reuse| reuse.reset.as_deref());
@@ -30,18 +31,32 @@ pub fn reuse_doubts(handler: &Handler, has_overruled_reuse: bool) -> Vec<(&'stat
             "reuse: false has no effect, because reset implies reuse; to give each Hit a new program, remove reset";
         doubts.push(("reuse", warning.to_owned()));
     }
-    let unsafe_ends = match framing {
-        Ends::Framed(Framing::Lines) => Some(("framing", "--framing lines")),
-        Ends::Marked(marks) if !marks.has_mark() => Some(("reply_end", "a fixed --reply-end")),
-        Ends::Framed(_) | Ends::Marked(_) => None,
-    };
-    let has_later_hits = lifecycle.reuse.as_ref().is_some_and(|reuse| reuse.max_hits != Some(1));
-    if has_later_hits && let Some((key, ends)) = unsafe_ends {
-        let warning = format!(
-            "--reuse is unsafe with {ends}: if the program ever answers a request twice, later callers can receive each other's \
-             replies; use --request-end with a {{mark}}, or a length prefix (--framing u32)"
-        );
-        doubts.push((key, warning));
-    }
     doubts
+}
+
+/// Explains why a worker must not reuse this handler, if one Hit could harm another without the user's consent.
+pub fn unsafe_reuse(handler: &Handler, settings: &ProgramSettings) -> Option<String> {
+    let Handler::Coprocess { framing, lifecycle, .. } = handler else {
+        return None;
+    };
+    if lifecycle.reuse.as_ref()?.max_hits == Some(1) {
+        return None;
+    }
+    let ends = match framing {
+        Ends::Framed(Framing::Netstring | Framing::U32) => return None,
+        Ends::Marked(marks) if marks.has_mark() => {
+            let text = "cannot reuse the program without --reset: one caller's writes could join a transaction that another left open; \
+                        add --reset TEXT with a request that cleans up, or --reset '' if there is nothing to clean up (reset in the layout)";
+            return (!marks.has_status() && settings.reset.is_none()).then(|| text.to_owned());
+        }
+        Ends::Marked(_) => "a fixed --reply-end",
+        Ends::Framed(Framing::Lines) => "--framing lines",
+    };
+    (!settings.may_reuse_without_marks).then(|| {
+        format!(
+            "cannot reuse a program with {ends}: if it ever answers a request twice, callers can receive each other's replies; use a \
+             {{mark}} or --framing u32, replace --reuse with --warm 1, or accept the risk with --reuse-without-marks \
+             (reuse_without_marks: true in the layout)"
+        )
+    })
 }

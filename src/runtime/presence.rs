@@ -75,13 +75,22 @@ impl Presence {
 
     /// Finds a living worker of this pool that runs [something else](WorkerFile::set_program), and what that is.
     pub fn other_program_in_pool(&self, dir: &RuntimeDir) -> Option<(WorkerId, String)> {
-        let (pool, own) = (self.file.pool(), self.file.program()?);
+        let own = self.file.program()?;
+        self.find_in_pool(dir, |file| file.program().filter(|program| *program != own))
+    }
+
+    /// Finds a living worker of this pool with another command or directory, and its pid in this container.
+    pub fn other_command_in_pool(&self, dir: &RuntimeDir) -> Option<(WorkerId, Option<u64>)> {
+        let own = self.file.command()?;
+        self.find_in_pool(dir, |file| (file.command()? != own).then(|| file.pid()))
+    }
+
+    fn find_in_pool<T>(&self, dir: &RuntimeDir, read: impl Fn(&WorkerFile) -> Option<T>) -> Option<(WorkerId, T)> {
+        let pool = self.file.pool();
         Workers::with_file(dir).ok()?.into_iter().find_map(|member| {
             let file = WorkerFile::open(dir, member).ok()??;
-            let program = file
-                .program()
-                .filter(|program| *program != own && file.pool() == pool)?;
-            (life_of_worker(dir, member) == Life::Runs).then_some((member.worker, program))
+            let found = read(&file).filter(|_| file.pool() == pool)?;
+            (life_of_worker(dir, member) == Life::Runs).then_some((member.worker, found))
         })
     }
 

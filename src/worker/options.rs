@@ -9,7 +9,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, PlaceInCluster, PoolSize, WorkerStart};
+use crate::layout::{FixedSettings, Handler, PlaceInCluster, PoolSize, WorkerStart};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 use crate::term::log::FOREGROUND;
@@ -68,6 +68,8 @@ pub struct FixedOptions {
     pub timing: Timing,
     /// Name of its pool.
     pub pool: String,
+    /// Set if neither `--pool` nor a layout's handler chose that pool, so no other program may serve it.
+    pub is_pool_implied: bool,
     /// The worker's flags, merged with its pool's keys from the layout.
     pub settings: FixedSettings,
     /// How many of the requested slots [fit](slots_max) within the open file limit.
@@ -169,15 +171,9 @@ impl FixedOptions {
 }
 
 impl ReloadableOptions {
-    /// Logs a message if the builtin `hello` is the handler. In a named pool this is probably a mistake, and other
-    /// workers may be serving that pool properly.
-    pub(super) fn log_default_handler(&self, pool: &str) {
-        if self.lacks_handler && pool != DEFAULT_POOL {
-            warn!(
-                "found no program for pool {pool}, so this worker answers its requests with World; name the pool's layout with --layout, \
-                 or add -- CMD, or confirm it with --builtin hello"
-            );
-        } else if self.handler == Handler::default() {
+    /// Logs a message if the builtin `hello` is the handler.
+    pub(super) fn log_default_handler(&self) {
+        if self.handler == Handler::default() {
             info!("no program given: the builtin hello answers every request with World; to use a program, add -- CMD");
         }
     }

@@ -187,10 +187,7 @@ impl Reloads {
         if is_changed || !is_layout_only {
             worker.servers.set(&options.handler, options.grace);
         }
-        worker
-            .presence
-            .file()
-            .set_program(&pool_mates::program_name(&options.handler));
+        pool_mates::publish(&worker.presence, &options.handler);
         options.warn_of_memory_limit();
         options.log_doubts(&before.doubts);
         crate::term::log::mark_own_lines(options.handler.server_settings().has_plain_output);

@@ -473,7 +473,16 @@ fn worker_of_pool(host: &Host, pool: &str, script: &str) -> Process {
     let all = [
         &["worker"],
         &LONG_SILENCE[..],
-        &["--grace", "0s", "--pool", pool, "--on-broadcast", script],
+        &[
+            "--grace",
+            "0s",
+            "--pool",
+            pool,
+            "--builtin",
+            "hello",
+            "--on-broadcast",
+            script,
+        ],
     ]
     .concat();
     host.zhit(&all).start()

@@ -57,7 +57,7 @@ fn a_daemon_that_the_clean_up_kills_is_named_unless_it_is_kept_or_has_ended() {
 
 #[test]
 fn a_running_pool_need_not_be_in_the_layout() {
-    let host = Host::serving(1, &["--pool", "ann"]);
+    let host = Host::serving(1, &["--pool", "ann", "--builtin", "hello"]);
     let ask = |pool| {
         let start = host.zhit(&["--layout", "-", "broadcast", "--pool", pool, "stats"]);
         start

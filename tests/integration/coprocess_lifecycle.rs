@@ -53,7 +53,15 @@ fn later_hits_share_the_program_even_after_a_failed_request() {
 
 #[test]
 fn a_pipe_framing_works_with_init_reset_and_reuse() {
-    let flags = ["--framing", "lines", "--init", "init", "--reset", "reset"];
+    let flags = [
+        "--framing",
+        "lines",
+        "--init",
+        "init",
+        "--reset",
+        "reset",
+        "--reuse-without-marks",
+    ];
     let host = Host::with_script(1, &flags, "while read -r line; do all=$all/$line; echo $all; done");
     assert_eq!(ask(&host, "a"), "/init/a");
     assert_eq!(ask(&host, "b"), "/init/a/reset/b");
@@ -227,7 +235,12 @@ fn init_discards_a_banner_without_a_mark() {
         "--reply-end",
         "EOS",
     ];
-    let init = ["--init", "x=3; echo hidden; echo hidden >&2", "echo $x"];
+    let init = [
+        "--no-fail-on-stderr",
+        "--init",
+        "x=3; echo hidden; echo hidden >&2",
+        "echo $x",
+    ];
     let ended = host.patient_client(&[&flags[..], &init].concat()).run().code(0);
     assert!(!ended.stderr.contains("hidden"), "{}", ended.stderr);
     ended.wrote("3\n");
@@ -337,28 +350,24 @@ fn a_program_that_ignores_sigint_after_its_caller_has_left_gets_sigterm_after_th
 }
 
 #[test]
-fn several_lines_without_an_end_command_get_one_warning_and_prevent_reuse() {
-    let host = Host::with_script(1, &["--reuse", "--reply-end", "EOS"], "exec sh");
-    let old = ask(&host, "echo $$; echo EOS\n");
-    let request = "echo $$\necho EOS";
-    let ended = host.patient_client(&[request, request]).run().code(0);
-    assert_eq!(ended.stderr.matches("--lines").count(), 1, "{}", ended.stderr);
-    ended.wrote(&format!("{old}\n{old}\n"));
-    assert_ne!(ask(&host, "echo $$; echo EOS"), old);
+fn several_lines_without_an_end_command_never_reach_the_program() {
+    let host = Host::with_script(
+        1,
+        &["--reuse", "--reuse-without-marks", "--reply-end", "EOS"],
+        "exec sh",
+    );
+    let pid = ask(&host, "echo $$; echo EOS\n");
+    let refused = host.patient_client(&["echo >$ROOM/ran\necho EOS"]).run().code(1);
+    refused
+        .says("cannot send several lines")
+        .says("--lines")
+        .says("--request-end ''");
+    assert_eq!(ask(&host, "echo $$; echo EOS"), pid);
+    assert!(!host.room().join("ran").exists());
     host.stop();
-}
 
-#[test]
-fn the_warning_about_several_lines_stays_out_of_the_access_log() {
-    let mut host = Host::new();
-    let log = host.room().join("log").display().to_string();
-    host.start_broker(&[]);
-    host.start_worker(&["--access-log", &log, "--reply-end", "EOS", "--", "sh"]);
-    host.wait_for_slots(1);
-    let request = "echo trouble >&2\nexit 3";
-    host.patient_client(&[request]).run().says("has several lines");
-    let log = host.wait_for_file("log");
-    assert!(log.contains("trouble") && !log.contains("several lines"), "{log}");
+    let host = Host::with_script(1, &["--request-end", "", "--reply-end", "EOS"], "exec sh");
+    assert_eq!(ask(&host, "echo a\necho EOS"), "a");
     host.stop();
 }
 
@@ -444,6 +453,7 @@ fn settings_that_cannot_work_are_refused() {
     for (flags, cause) in [
         ("--reuse", "cannot use --reuse"),
         ("--server --init x", "cannot use --init"),
+        ("--framing lines --reuse-without-marks", "it only permits --reuse"),
         ("--reply-end EOS --interrupt", "only a {mark}"),
         ("--framing lines --max-hits 2", "or with --reuse"),
         ("--framing lines --reset a\nb", "a single line"),

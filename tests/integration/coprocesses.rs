@@ -313,9 +313,35 @@ fn all_processes_of_a_killed_worker_end() {
 }
 
 #[test]
-fn surplus_lines_after_the_last_reply_cause_a_warning() {
+fn surplus_lines_after_the_last_reply_fail_its_request() {
     let host = host_with_framing(1, &[], "lines", "while read -r line; do seq 3; done");
-    let ended = host.patient_client(&["a"]).run().code(0).wrote("1\n");
+    let ended = host.patient_client(&["a"]).run().code(1).wrote("1\n");
     ended.says("wrote \"2\\n3\" after its reply").says("--request-end");
     host.stop();
+}
+
+#[test]
+fn surplus_output_fails_a_request_unless_a_mark_proves_its_reply() {
+    let host = Host::new();
+    for (ends, program, status) in [
+        (
+            ["--reply-end", "EOS"],
+            r"read -r a; printf 'a\nEOS\nmore'; cat",
+            "exit 76",
+        ),
+        (
+            ["--framing", "netstring"],
+            "head -c 4 >/dev/null; printf 1:a,more; cat",
+            "exit 76",
+        ),
+        (
+            ["--request-end", "{mark}"],
+            r"read -r m; echo $m; read -r a; read -r m; printf 'a\n%s\nmore' $m; cat",
+            "ok",
+        ),
+    ] {
+        let client = host.patient_client(&[&["--local", "--json", "--handler", program], &ends[..], &["x"]].concat());
+        let text = client.run().says("wrote \"more\" after its reply").text();
+        assert!(text.contains(&format!(r#""status":"{status}""#)), "{text}");
+    }
 }

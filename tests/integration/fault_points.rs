@@ -36,7 +36,7 @@ fn start_with_fault(host: &Host, start: Start, point: &str, fault: &str) -> Proc
 /// requests and stops or dies at `point`.
 fn host_with_faulty_worker(point: &str, fault: &str) -> (Host, Process) {
     let mut host = Host::new();
-    host.start_worker(&[&LONG_SILENCE[..], &["--pool", "others"]].concat());
+    host.start_worker(&[&LONG_SILENCE[..], &["--pool", "others", "--builtin", "hello"]].concat());
     host.wait_for_slots(1);
     let arguments = [&["worker"], &LONG_SILENCE[..], &["--", "sh", "-c", LOGS_REQUEST]].concat();
     let worker = start_with_fault(&host, host.zhit(&arguments), point, fault);

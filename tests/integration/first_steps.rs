@@ -3,7 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use support::host::Host;
+use rustix::process::Signal;
+use support::host::{Host, NEVER};
 use zhit_core::text::NEWLINE_HINT;
 
 const LOOP: &str = r#"while read -r name; do echo "hello $name"; done"#;
@@ -62,7 +63,7 @@ fn fail_on_stderr_fails_a_program_that_only_warns() {
     host.zhit(&["broadcast", "all"]).run().code(0);
     host.client(&["--local", "--handler", "sh", warning]).run().code(0);
     let remote = host.client(&["--fail-on-stderr", "x"]).run();
-    remote.code(2).says("give it to its workers");
+    remote.code(2).says("give them to its workers");
     host.stop();
 }
 
@@ -177,19 +178,59 @@ fn a_silent_success_is_mentioned_once_and_only_on_a_terminal() {
 }
 
 #[test]
-fn a_worker_that_finds_no_program_for_its_pool_warns() {
-    for (flags, warns) in [
-        (&["--pool", "upper"][..], true),
-        (&["--pool", "upper", "--builtin", "hello"], false),
-        (&[], false),
+fn only_the_default_pool_needs_no_handler() {
+    let mut host = Host::new();
+    let refused = host.zhit(&["worker", "--pool", "upper"]).run().code(2);
+    refused.says("cannot serve pool upper: it has no handler");
+    host.start_broker(&[]);
+    for flags in [
+        &["--pool", "upper", "--builtin", "hello"][..],
+        &["--pool", "default"],
+        &[],
     ] {
-        let mut host = Host::new();
-        host.start_broker(&[]);
         host.start_worker(flags).wait_for_stderr("World");
-        assert_eq!(host.worker().has_said("found no program for pool upper"), warns);
-        host.wait_for_slots(1);
-        host.stop();
     }
+    host.wait_for_slots(3);
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn another_command_or_directory_joins_the_default_pool_only_if_it_is_named() {
+    let mut host = Host::serving(1, &["--", "echo", "a"]);
+    let room = host.room().display().to_string();
+    let other_command = host.zhit(&["worker", "--", "echo", "b"]).run();
+    let other_dir = host
+        .run_program("env", &["-C", &room, "zhit", "worker", "--", "echo", "a"])
+        .run();
+    for refused in [other_command, other_dir] {
+        let first = format!("cannot join pool default: worker w1 (pid {})", host.worker().pid());
+        refused.code(2).says(&first).says("--pool default");
+    }
+    let layout = format!("{room}/layout.yaml");
+    fs::write(&layout, "cluster: default\npools: {default: {handler: [echo, c]}}").unwrap();
+    host.start_worker(&["--slots", "2", "--", "echo", "a"]);
+    host.wait_for_slots(3);
+    host.start_worker(&["--pool", "default", "--", "echo", "b"]);
+    host.start_worker(&["--layout", &layout]);
+    host.wait_for_slots(5);
+    host.stop();
+}
+
+#[test]
+fn another_command_may_take_over_the_default_pool_from_a_worker_that_is_exiting() {
+    let script = "echo >$ROOM/began; until [ -e $ROOM/go ]; do sleep 0.01; done; echo old";
+    let mut host = Host::with_script(1, &["--grace", NEVER], script);
+    let client = host.patient_client(&["x"]).start();
+    host.wait_for_file("began");
+    let mut old = host.take_worker();
+    old.signal(Signal::TERM);
+    old.wait_for_stderr("exiting");
+    host.start_worker(&["--", "echo", "new"]).wait_for_stderr("serves pool");
+    host.patient_client(&["x"]).run().code(0).wrote("new\n");
+    host.make_file("go");
+    client.wait().code(0).wrote("old\n");
+    old.wait().code(0);
+    host.stop();
 }
 
 #[test]

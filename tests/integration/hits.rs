@@ -109,7 +109,7 @@ fn a_caller_learns_who_closed_its_hit() {
 #[test(wide("real time"))]
 fn a_new_broker_does_not_report_a_hit_as_gone_before_its_slot_registers() {
     let mut host = Host::new();
-    host.start_worker(&["--pool", "other"]);
+    host.start_worker(&["--pool", "other", "--builtin", "hello"]);
     host.wait_for_slots(1);
     host.start_worker(&[]);
     host.wait_for_slots(2);

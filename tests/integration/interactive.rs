@@ -41,6 +41,41 @@ fn replies_can_have_any_length_and_state_survives_failures() {
 }
 
 #[test]
+fn stderr_fails_a_request_by_default_unless_there_is_a_status() {
+    let host = Host::new();
+    let request = "echo oops >&2; echo EOS";
+    for flags in [
+        &["--request-end", "echo {mark}"][..],
+        &["--reply-end", "EOS"],
+        &["--reply-end", "EOS", "--init", request],
+    ] {
+        let failed = local(&host, "sh", flags, &[request])
+            .run()
+            .code(1)
+            .says("sh wrote to stderr");
+        failed.says("--no-fail-on-stderr (fail_on_stderr: false in the layout)");
+        local(&host, "sh", flags, &["--no-fail-on-stderr", request])
+            .run()
+            .code(0);
+    }
+    local(&host, "sh", &WITH_STATUS, &[request]).run().code(0).says("oops");
+}
+
+#[test]
+fn either_flag_about_stderr_overrides_the_layout() {
+    for (key, flag, code) in [(true, "--no-fail-on-stderr", 0), (false, "--fail-on-stderr", 1)] {
+        let mut host = Host::new();
+        let file = host.room().join("layout.yaml").display().to_string();
+        let pool = format!("{{handler: [sh], request_end: 'echo {{mark}}', fail_on_stderr: {key}}}");
+        std::fs::write(&file, format!("cluster: default\npools: {{default: {pool}}}")).unwrap();
+        host.start_broker(&[]);
+        host.start_worker(&["--layout", &file, flag]);
+        host.patient_client(&["echo oops >&2"]).run().code(code).says("oops");
+        host.stop();
+    }
+}
+
+#[test]
 fn a_fixed_line_ends_a_reply_and_an_exit_loses_no_output() {
     let host = Host::new();
     let ended = local(

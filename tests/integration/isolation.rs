@@ -26,7 +26,7 @@ fn evidence(output: &str) -> &Path {
 fn a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it() {
     const NAME: &str = "a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it";
     if env::var_os(EXAMINED).is_some() {
-        let mut host = Host::serving(1, &["--pool", "doomed"]);
+        let mut host = Host::serving(1, &["--pool", "doomed", "--builtin", "hello"]);
         host.worker().wait_for_stderr("serves pool doomed");
         fs::write(host.room().join("note"), "a file of the host").expect("a file");
         panic!("the seed was 4711");
@@ -54,7 +54,7 @@ fn a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it() {
 fn a_test_that_hangs_is_named_described_and_ended() {
     const NAME: &str = "a_test_that_hangs_is_named_described_and_ended";
     if env::var_os(EXAMINED).is_some() {
-        let _host = harness::without_time_limit(|| Host::serving(3, &["--pool", "stuck"]));
+        let _host = harness::without_time_limit(|| Host::serving(3, &["--pool", "stuck", "--builtin", "hello"]));
         loop {
             std::thread::park();
         }

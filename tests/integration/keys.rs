@@ -65,7 +65,7 @@ impl KeyedCluster {
     /// Starts the pool `own` on alpha, and `render` and `cad` with two slots each on beta. Waits until the brokers are
     /// connected.
     fn serve(&mut self) {
-        self.cluster.hosts[0].start_worker(&["--pool", "own"]);
+        self.cluster.hosts[0].start_worker(&["--pool", "own", "--builtin", "hello"]);
         for pool in ["render", "cad"] {
             let worker = ["--pool", pool, "--slots", "2", "--builtin", "whoami"];
             self.cluster.hosts[1].start_worker(&worker);
@@ -217,6 +217,8 @@ fn only_keys_that_may_broadcast_can_see_and_cancel_broadcasts() {
     site.cluster.hosts[1].start_worker(&[
         "--pool",
         "slow",
+        "--builtin",
+        "hello",
         "--on-broadcast",
         "echo $ZHIT_BROADCAST >$ROOM/id; exec sleep 1000",
     ]);
@@ -270,7 +272,7 @@ fn errors_explain_why_access_is_refused() {
         ["--pool", "cad", "--wait", "1s", "x"],
     );
     site.change(|layout| layout + &own);
-    site.cluster.hosts[0].start_worker(&["--pool", "own"]);
+    site.cluster.hosts[0].start_worker(&["--pool", "own", "--builtin", "hello"]);
     site.cluster.hosts[0].wait_for_slots(1);
     let write = |name: &str, text: String| {
         let path = site.cluster.layout.with_extension(name);

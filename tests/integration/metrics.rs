@@ -44,7 +44,7 @@ fn healthz_succeeds_while_at_least_one_worker_is_ready() {
     let (status, text) = ask(&address, "GET /metrics");
     assert!(status == 200 && text.contains("\nzhit_up 0\n"), "{text}");
 
-    host.start_worker(&["--slots", "2", "--pool", "pages"]);
+    host.start_worker(&["--slots", "2", "--pool", "pages", "--builtin", "hello"]);
     host.wait_for_slots(2);
     eventually("a healthy host", || {
         (healthz() == (200, "ok\n".to_owned())).then_some(())
@@ -282,7 +282,7 @@ fn a_pool_whose_last_worker_died_is_reported_until_it_gets_a_new_one() {
     let mut host = Host::new();
     host.start_broker(&[]);
     for _ in 0..2 {
-        host.start_worker(&["--pool", "web"]);
+        host.start_worker(&["--pool", "web", "--builtin", "hello"]);
     }
     host.wait_for("two workers", |pong| pong.workers.len() == 2);
     host.take_worker().end_by(Signal::KILL);
@@ -300,7 +300,7 @@ fn a_pool_whose_last_worker_died_is_reported_until_it_gets_a_new_one() {
             "{screen}"
         );
     }
-    host.start_worker(&["--pool", "web"]);
+    host.start_worker(&["--pool", "web", "--builtin", "hello"]);
     host.wait_for("a worker", |pong| pong.workers.len() == 1);
     host.take_worker().end_by(Signal::TERM).code(0);
     host.zhit(&["ping"]).run().code(0);

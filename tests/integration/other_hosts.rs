@@ -112,9 +112,9 @@ fn a_client_without_a_broker_uses_another_host() {
 #[test]
 fn a_client_waits_in_the_queue_of_a_host_that_serves_its_pool() {
     let mut cluster = Cluster::new(&NAMES);
-    cluster.hosts[0].start_worker(&["--grace", "0s", "--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--grace", "0s", "--pool", "other", "--builtin", "hello"]);
     cluster.hosts[1].start_worker(&["--grace", "0s", "--builtin", "whoami"]);
-    cluster.hosts[2].start_worker(&["--grace", "0s", "--pool", "third"]);
+    cluster.hosts[2].start_worker(&["--grace", "0s", "--pool", "third", "--builtin", "hello"]);
     cluster.hosts.iter().for_each(|host| host.wait_for_slots(1));
     cluster.wait_until_connected();
     let key = open(&cluster.hosts[0]);

@@ -50,7 +50,7 @@ fn wait_ready_waits_for_a_broker_and_a_slot_of_the_pool() {
     let waiting = host.zhit(&["ping", "--wait-ready", NEVER, "--pool", "web"]).start();
     host.start_broker(&[]);
     host.zhit(&soon).run().code(5).says("no slot was ready");
-    host.start_worker(&["--pool", "web"]);
+    host.start_worker(&["--pool", "web", "--builtin", "hello"]);
     let shown = waiting.wait().code(0).text();
     assert!(shown.contains("1 worker, 1 slot: 1 idle"), "{shown}");
     let other = host.zhit(&[&soon[..], &["--pool", "other"]].concat()).run().code(5);

@@ -9,6 +9,9 @@ use support::site::{Client, SocketHost, text};
 
 const WITH_MARK: [&str; 2] = ["--request-end", "echo {mark}"];
 
+/// Reuses a program that has a mark but no status.
+const REUSE: [&str; 2] = ["--reset", ""];
+
 const UNTIL_GO: &str = "until [ -e $ROOM/go ]; do sleep 0.01; done";
 
 fn shells(slots: u32, flags: &[&str]) -> Host {
@@ -34,7 +37,7 @@ fn log_of(mut host: Host) -> String {
 
 #[test(wide("CPU time"))]
 fn a_deadline_ends_its_hit_but_spares_a_reused_program_that_is_starting() {
-    for flags in [&["--reuse"][..], &["--reuse", "--warm", "1", "--max-hits", "1"]] {
+    for flags in [&REUSE[..], &["--reuse", "--warm", "1", "--max-hits", "1"]] {
         let script = format!("echo $$ >>$ROOM/starts; {UNTIL_GO}; exec sh");
         let host = Host::with_script(1, &[&WITH_MARK, flags].concat(), &script);
         eventually("a request that waits for the start", || {
@@ -57,7 +60,7 @@ fn a_deadline_ends_its_hit_but_spares_a_reused_program_that_is_starting() {
 #[test]
 fn hits_avoid_a_slot_whose_program_is_stuck_starting_while_another_is_free() {
     let script = format!("if [ ! -e $ROOM/began ]; then echo >$ROOM/began; {UNTIL_GO}; fi; exec sh");
-    let host = Host::with_script(2, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
+    let host = Host::with_script(2, &[WITH_MARK, REUSE].concat(), &script);
     let client = host.patient_client(&["x"]).start();
     host.wait_for_file("began");
     client.end_by(Signal::KILL);
@@ -70,7 +73,7 @@ fn hits_avoid_a_slot_whose_program_is_stuck_starting_while_another_is_free() {
 
 #[test(wide("CPU time"))]
 fn hits_prefer_the_slot_with_a_program_only_if_programs_are_reused() {
-    for (flags, slots) in [(&["--reuse"][..], 1), (&[], 3)] {
+    for (flags, slots) in [(&REUSE[..], 1), (&[], 3)] {
         let host = shells(3, flags);
         let mut used = [(); 3]
             .map(|()| {
@@ -104,10 +107,8 @@ fn no_caller_waits_for_a_reset_while_another_slot_is_free() {
 }
 
 #[test(wide("real time"))]
-fn unsafe_and_misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
+fn misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
     for (keys, warning) in [
-        ("framing: lines, reuse: true", Some("unsafe with --framing lines")),
-        ("reply_end: EOS, reset: clear", Some("unsafe with a fixed --reply-end")),
         (
             "framing: u32, reset: false",
             Some("(reset in the layout) is not a switch"),
@@ -119,7 +120,14 @@ fn unsafe_and_misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
         ),
         ("framing: u32, reset: clear", None),
         ("framing: lines, reuse: false", None),
-        ("request_end: '{mark}', reuse: true", None),
+        ("framing: lines, reuse: true, max_hits: 1", None),
+        ("framing: lines, reuse: true, reuse_without_marks: true", None),
+        ("request_end: '{mark}', reset: ''", None),
+        ("request_end: '{mark}', reuse: true, max_hits: 1", None),
+        (
+            "request_end: '{mark} 0', reply_end: '{mark} {status}', reuse: true",
+            None,
+        ),
     ] {
         let mut host = Host::new();
         let file = host.room().join("layout.yaml").display().to_string();
@@ -146,11 +154,76 @@ fn unsafe_and_misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
     }
 }
 
+/// Writes a layout whose pool `default` has these keys, and returns its path.
+fn write_layout(host: &Host, keys: &str) -> String {
+    let file = host.room().join("layout.yaml");
+    fs::write(&file, format!("cluster: default\npools:\n  default: {{{keys}}}\n")).unwrap();
+    file.display().to_string()
+}
+
+#[test]
+fn workers_refuse_unsafe_reuse_although_its_layout_opens() {
+    let host = Host::new();
+    for (keys, fix) in [
+        ("framing: lines, reuse: true", "--reuse-without-marks"),
+        ("reply_end: EOS, reset: clear, max_hits: 2", "--reuse-without-marks"),
+        ("request_end: '{mark}', reuse: true", "--reset ''"),
+        (
+            "request_end: '{mark}', reuse: true, reuse_without_marks: true",
+            "--reset ''",
+        ),
+    ] {
+        let file = write_layout(&host, &format!("handler: [cat], {keys}"));
+        host.zhit(&["check", &file])
+            .run()
+            .code(0)
+            .says("layout.yaml:3:")
+            .says(fix);
+        for command in [&["worker"][..], &["serve", "--pool", "default", "--listen", "app.sock"]] {
+            let line = [command, &["--layout", &file]].concat();
+            host.zhit(&line).run().code(2).says("cannot reuse").says(fix);
+        }
+    }
+}
+
+#[test]
+fn a_reload_refuses_unsafe_reuse_and_a_flag_permits_it_beside_the_layout() {
+    const PIDS: &str = "handler: 'while read -r line; do echo $$; done', framing: lines";
+    let mut host = Host::new();
+    let file = write_layout(&host, PIDS);
+    host.start_broker(&[]);
+    host.start_worker(&["--layout", &file]);
+    host.wait_for_slots(1);
+    write_layout(&host, &format!("{PIDS}, reuse: true"));
+    host.zhit(&["reload"]).run().code(3);
+    assert_ne!(ask(&host, "a"), ask(&host, "b"));
+    host.take_worker().end_by(Signal::TERM).code(0).says("cannot reuse");
+
+    host.start_worker(&["--layout", &file, "--reuse-without-marks"]);
+    assert_eq!(ask(&host, "a"), ask(&host, "b"));
+    host.stop();
+}
+
+#[test]
+fn an_empty_reset_sends_nothing_to_a_program_with_a_mark() {
+    let script = "n=0; while read -r line; do case $line in echo*) $line;; *) n=$((n + 1)); echo $n;; esac; done";
+    let host = Host::with_script(1, &[WITH_MARK, REUSE].concat(), script);
+    assert_eq!([ask(&host, "a"), ask(&host, "b")], ["1\n", "2\n"]);
+    host.stop();
+}
+
+#[test]
+fn a_reset_that_writes_to_stderr_replaces_the_program() {
+    let host = shells(1, &["--reset", "echo locked >&2"]);
+    assert_ne!(ask(&host, "echo $$"), ask(&host, "echo $$"));
+    host.stop();
+}
+
 #[test]
 fn a_carriage_return_in_the_middle_of_a_line_prevents_reuse() {
     let host = Host::with_script(
         1,
-        &["--framing", "lines", "--reuse"],
+        &["--framing", "lines", "--reuse", "--reuse-without-marks"],
         "while read -r line; do echo $$; done",
     );
     let first = ask(&host, "a\r");
@@ -171,7 +244,11 @@ fn an_error_never_quotes_output_that_an_earlier_hit_may_have_caused() {
             "head -c 4 >/dev/null; printf 2:ok,; head -c 4 >/dev/null; printf secret; exec cat",
         ),
     ] {
-        let host = Host::with_script(1, &[&framing[..], &["--reuse"]].concat(), script);
+        let host = Host::with_script(
+            1,
+            &[&framing[..], &["--reuse", "--reuse-without-marks"]].concat(),
+            script,
+        );
         ask(&host, "a");
         let ended = host.patient_client(&["b", "c"]).run();
         assert!(!ended.stderr.contains("secret"), "{}", ended.stderr);
@@ -186,7 +263,16 @@ fn an_error_never_quotes_output_that_an_earlier_hit_may_have_caused() {
 
 #[test]
 fn the_stderr_of_init_and_reset_is_logged_on_one_line() {
-    let host = shells(1, &["--init", r"printf 'one\n\033two' >&2", "--reset", "seq 9999 >&2"]);
+    let host = shells(
+        1,
+        &[
+            "--no-fail-on-stderr",
+            "--init",
+            r"printf 'one\n\033two' >&2",
+            "--reset",
+            "seq 9999 >&2",
+        ],
+    );
     assert_eq!(ask(&host, "echo $$"), ask(&host, "echo $$"));
     let log = log_of(host);
     assert!(
@@ -195,19 +281,6 @@ fn the_stderr_of_init_and_reset_is_logged_on_one_line() {
     );
     let reset = log.lines().find(|line| line.contains("during --reset")).expect(&log);
     assert!(reset.contains(r"9998\n9999") && reset.len() < 2000, "{reset}");
-}
-
-#[test]
-fn the_log_names_fail_on_stderr_once_if_a_caller_misses_an_error() {
-    let mut site = SocketHost::of(shells(1, &[]), &[]);
-    ask(&site.host, "echo shown >&2");
-    for _ in 0..2 {
-        ask_on_socket(site.connect(), "echo secret >&2");
-    }
-    let log = site.host.take_worker().end_by(Signal::TERM).code(0).stderr;
-    assert_eq!(log.matches("add --fail-on-stderr").count(), 1, "{log}");
-    assert!(!log.contains("secret"), "{log}");
-    site.stop();
 }
 
 #[test]
@@ -227,7 +300,7 @@ fn the_stdout_of_a_program_that_exits_at_start_up_reaches_the_caller_and_the_log
 #[test]
 fn the_stderr_of_a_program_that_fails_to_start_is_logged_even_after_its_client_left() {
     let script = format!("echo >$ROOM/began; {UNTIL_GO}; cat $ROOM/why >&2; exit 7");
-    let mut host = Host::with_script(1, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
+    let mut host = Host::with_script(1, &[WITH_MARK, REUSE].concat(), &script);
     fs::write(host.room().join("why"), "no licence").unwrap();
     let client = host.patient_client(&["x"]).start();
     host.wait_for_file("began");
@@ -244,7 +317,7 @@ fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_cod
     for script in ["exit 0", "exit 1"] {
         let host = Host::serving(
             1,
-            &["--reuse", "--request-end", "echo {mark}", "--", "sh", "-c", script],
+            &["--reset", "", "--request-end", "echo {mark}", "--", "sh", "-c", script],
         );
         for _ in 0..5 {
             host.patient_client(&["x"]).run().code(1);
@@ -259,7 +332,7 @@ fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_cod
 
 #[test]
 fn ping_quotes_no_output_of_a_failed_init() {
-    let host = shells(1, &["--reuse", "--init", "echo secret; echo fail 3 secret >&3"]);
+    let host = shells(1, &["--reset", "", "--init", "echo secret; echo fail 3 secret >&3"]);
     host.patient_client(&["x"]).run().code(1).says("secret");
     host.wait_for("the note", |pong| {
         pong.workers[0].trouble.ends_with("the next request tries again")
@@ -276,7 +349,7 @@ fn ping_quotes_no_output_of_a_failed_init() {
 #[test(wide("real time"))]
 fn the_enlarged_pipes_of_a_program_shrink_while_it_is_idle_and_grow_again() {
     const USUAL_BYTES: usize = 64 * 1024;
-    let host = shells(1, &["--reuse"]);
+    let host = shells(1, &REUSE);
     let pid = ask(&host, "echo $$");
     let size_of = |number: u32| {
         let path = format!("/proc/{}/fd/{number}", pid.trim());

@@ -125,7 +125,7 @@ fn the_slot_that_was_idle_longest_is_next() {
 
 #[test]
 fn each_pool_has_its_own_handler() {
-    let mut host = Host::serving(1, &["--pool", "one"]);
+    let mut host = Host::serving(1, &["--pool", "one", "--builtin", "hello"]);
     host.start_worker(&["--pool", "two", "--builtin", "echo"]);
     host.wait_for_slots(2);
     host.client(&["--pool", "one", "x"]).run().code(0).wrote("World\n");

@@ -197,7 +197,7 @@ fn raw_framing_passes_any_protocol() {
 #[test(wide("CPU time"))]
 fn a_listener_relays_hits_on_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     let worker = ["--pool", "web", "--slots", "2", "--server", "--", server()];
     cluster.hosts[1].start_worker(&worker);
     cluster.hosts[1].wait_for_slots(2);
@@ -227,7 +227,7 @@ fn a_listener_relays_hits_on_another_host() {
 #[test(wide("CPU time"))]
 fn a_listener_sleeps_while_its_hits_on_another_host_are_idle() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     let worker = ["--pool", "web", "--slots", "8", "--server", "--", server()];
     cluster.hosts[1].start_worker(&worker);
     cluster.hosts[1].wait_for_slots(8);
@@ -253,7 +253,7 @@ fn a_listener_sleeps_while_its_hits_on_another_host_are_idle() {
 #[test(wide("CPU time"))]
 fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     cluster.hosts[1].start_worker(&["--pool", "web", "--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();

@@ -23,7 +23,7 @@ fn watch(host: &Host, fault: &str) -> Process {
 
 #[test(wide("CPU time"))]
 fn the_terminal_is_restored_however_the_command_ends() {
-    let host = Host::serving(2, &["--pool", "pages"]);
+    let host = Host::serving(2, &["--pool", "pages", "--builtin", "hello"]);
     let type_keys = |keys: &[u8], terminal: &mut Process| {
         let stdin = terminal.stdin.as_mut().expect("stdin is a pipe");
         stdin.write_all(keys).expect("the terminal reads");

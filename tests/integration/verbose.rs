@@ -109,7 +109,7 @@ fn a_reader_that_starts_late_gets_every_step() {
 fn the_first_line_about_a_hit_names_its_pool_and_label() {
     let mut host = Host::new();
     host.start_broker(&["-v"]);
-    host.start_worker(&["-v", "--pool", "pdf"]);
+    host.start_worker(&["-v", "--pool", "pdf", "--builtin", "hello"]);
     host.wait_for_slots(1);
     host.patient_client(&["--pool", "pdf", "--label", "/report", "x"])
         .run()

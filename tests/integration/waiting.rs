@@ -88,7 +88,7 @@ fn by_default_a_client_waits_longer_for_a_slot_than_for_a_worker() {
 
 #[test(wide("real time"))]
 fn by_default_a_client_waits_5s_for_a_worker_or_broker() {
-    let host = Host::serving(1, &["--pool", "resize"]);
+    let host = Host::serving(1, &["--pool", "resize", "--builtin", "hello"]);
     let empty_host = Host::new();
     let without_broker = empty_host.client(&["x"]).start();
     let ended = host.client(&["--pool", "rezise", "x"]).run().code(5).wrote("");

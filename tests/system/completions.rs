@@ -57,7 +57,7 @@ pub(crate) fn trials() -> Vec<Test> {
 /// id.
 fn complete(script: &str) -> (String, String) {
     let mut host = Host::new();
-    host.start_worker(&["--pool", "pages"]);
+    host.start_worker(&["--pool", "pages", "--builtin", "hello"]);
     host.wait_for_slots(1);
     // The shell must not execute the commands in this label.
     let hit = host.client(&["--pool", "pages", "--open", "--label", "$(touch ran) `touch ran`"]);

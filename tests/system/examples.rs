@@ -66,7 +66,8 @@ const ECHO: &str = "zhit worker --builtin echo & zhit ping --wait-ready 20s >/de
 /// Like `ECHO`, but redirects the example's output to a file, so that the script can wait for it.
 const ECHO_TO_FILE: &str = "zhit worker --builtin echo & zhit ping --wait-ready 20s >/dev/null; exec 3>&1 >shown";
 const SORT: &str = "zhit worker -- sort & zhit ping --wait-ready 20s >/dev/null; printf 'b\\na\\n' > names.txt";
-const WEB: &str = "for i in 1 2 3; do zhit worker --pool web --on-broadcast 'echo done' & done; zhit worker &
+const WEB: &str =
+    "for i in 1 2 3; do zhit worker --pool web --builtin hello --on-broadcast 'echo done' & done; zhit worker &
     until [ \"$(zhit ping --format json 2>/dev/null | grep -o '\"worker\":' | wc -l)\" = 4 ]; do :; done";
 const BROKER: &str = "zhit broker & until zhit ping >/dev/null 2>&1; do :; done";
 
@@ -152,8 +153,8 @@ const CASES: &[Case] = &[
         "42, says",
     ),
     serves(
-        "zhit serve --listen app.sock --reuse --request-end 'echo {mark}' -- ./filter",
-        r#"printf '#!/bin/sh\nwhile read -r a; do case $a in echo*) $a;; *) echo "got $a";; esac; done\n' > filter; chmod +x filter"#,
+        "zhit serve --listen app.sock --reset '' --request-end 'echo {mark}' -- ./tool",
+        r#"printf '#!/bin/sh\nwhile read -r a; do case $a in echo*) $a;; *) echo "got $a";; esac; done\n' > tool; chmod +x tool"#,
         CALL_APP,
         "got 22",
     ),
@@ -217,7 +218,7 @@ const CASES: &[Case] = &[
     },
     ends("zhit client -- --version", ECHO, "--version\n"),
     ends(
-        "zhit client --hold -- bash -c 'zhit client begin; zhit client commit'",
+        "zhit client --hold -- sh -ec 'zhit client begin; zhit client commit'",
         ECHO,
         "begin\ncommit\n",
     ),
@@ -266,7 +267,7 @@ const CASES: &[Case] = &[
         ..ends("source <(zhit completions bash)", "", "-F _zhit_names")
     },
     serves(
-        r"zhit worker --request-end $';\n.print {mark}' -- sqlite3 shop.db",
+        r"zhit worker --request-end $';\n.print {mark}' -- sqlite3 -bail shop.db",
         "",
         "zhit client --wait 20s 'select 1 union select 2'",
         "1\n2\n",

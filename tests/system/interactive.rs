@@ -55,8 +55,8 @@ const CASES: [Case; 10] = [
     ),
     (
         "gdb",
-        ["set $x = 2", "nothing", "p 1\np $x", "if 1"],
-        "$1 = 1\n$2 = 2\n",
+        ["set $x = 2", "nothing", "echo 1\\n\nprintf \"%d\\n\", $x", "if 1"],
+        "1\n2\n",
     ),
     (
         "exiftool",
@@ -68,6 +68,18 @@ const CASES: [Case; 10] = [
         ],
         "sh\n/bin\n",
     ),
+];
+
+/// The programs that exit at their first error, so that the database rolls back.
+const DATABASES: [&str; 2] = ["sqlite3", "psql"];
+
+/// Programs whose recipe tells a warning from an error, each with a request that only warns.
+const WARNINGS: [(&str, &str); 5] = [
+    ("psql", "drop table if exists nothing"),
+    ("bash", "echo careful >&2"),
+    ("python3", "import warnings; warnings.warn('careful')"),
+    ("R", "warning('careful')"),
+    ("gnuplot", "show grid"),
 ];
 
 /// A program, the tool that it needs, and the requests of one Hit, each with text that its reply must contain.
@@ -182,6 +194,7 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&["exiftool"], exiftool_reports_a_missing_file_by_its_status),
         test(&["node"], a_multiline_function_adds_no_prompts_to_the_reply),
         test(&["postgres", "psql"], an_open_transaction_does_not_reach_the_next_hit),
+        test(&["sqlite3"], a_failed_statement_stops_the_rest_of_its_request),
         test(&["gnuplot"], a_png_arrives_unchanged),
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
         test(&["bash"], a_backslash_or_a_trace_does_not_capture_the_mark),
@@ -198,7 +211,7 @@ pub(crate) fn trials() -> Vec<Test> {
 
 /// Starts a host whose worker runs this program with the flags from the manual's table.
 fn serving(program: &str, variables: &str) -> Host {
-    serving_with(program, variables, "--fail-on-stderr")
+    serving_with(program, variables, "")
 }
 
 /// Like [`serving`], with other flags. `prefix` may contain shell commands as well as variables.
@@ -233,22 +246,20 @@ fn works_as_the_table_says((program, [empty, error, long, endless], lines): Case
             (host.client(&["select 1"]).run().code == 0).then_some(())
         });
     }
-    let ended = host.patient_client(&["--json", "--", empty, error, long]).run().code(1);
-    let replies: Vec<Value> = ended
-        .text()
-        .lines()
-        .map(|line| serde_json::from_str(line).expect("JSON"))
-        .collect();
-    let results: Vec<_> = replies
-        .iter()
-        .map(|reply| (reply["status"] == "ok", reply["body"].as_str()))
-        .collect();
-    assert_eq!(
-        results,
-        [(true, Some("")), (false, Some("")), (true, Some(lines))],
-        "{}",
-        ended.stderr
-    );
+    let key = host.patient_client(&["--open"]).run().code(0).text();
+    let ask = |request: &str| host.client(&["--hit", key.trim(), "--", request]).run();
+    assert_eq!(ask(empty).code(0).text().trim(), "");
+    if let Some((_, request)) = WARNINGS.iter().find(|(name, _)| *name == program) {
+        assert_ne!(ask(request).code(0).stderr, "");
+    }
+    ask(long).code(0).wrote(lines);
+    assert_eq!(ask(error).code(1).text().trim(), "");
+    if DATABASES.contains(&program) {
+        ask(long).code(6);
+    } else {
+        ask(long).code(0).wrote(lines);
+        host.client(&["--close", key.trim()]).run().code(0);
+    }
     host.client(&["--timeout", "1s", "--", endless]).run().code(124);
     host.stop();
 }
@@ -302,12 +313,10 @@ fn a_multiline_function_adds_no_prompts_to_the_reply() {
 }
 
 fn an_open_transaction_does_not_reach_the_next_hit() {
-    let flags = "--reset 'discard all' --fail-on-stderr";
-    assert!(MANUAL.contains(flags));
     let room = tempfile::tempdir().expect("a directory");
     let _database = Server::start(room.path());
     let variables = format!("PGUSER=zhit PGDATABASE=postgres PGHOST='{}'", room.path().display());
-    let mut host = serving_with("psql", &variables, flags);
+    let mut host = serving_with("psql, reused", &variables, "");
     eventually("the database", || {
         (host.client(&["create table basket (item text)"]).run().code == 0).then_some(())
     });
@@ -318,7 +327,21 @@ fn an_open_transaction_does_not_reach_the_next_hit() {
         session
     );
     assert_eq!(ask("select count(*) from basket"), "0\n");
+    for (count, mistake) in (1..).zip(["select (1", "\\set AUTOCOMMIT off"]) {
+        host.patient_client(&[mistake]).run();
+        ask("insert into basket values ('tea')");
+        assert_eq!(ask("\\connect\nselect count(*) from basket"), format!("{count}\n"));
+    }
     host.worker().wait_for_stderr("cannot run inside a transaction block");
+    host.stop();
+}
+
+fn a_failed_statement_stops_the_rest_of_its_request() {
+    let host = serving("sqlite3", "");
+    let ask = |request: &str| host.patient_client(&[request]).run();
+    ask("create table t (n check (n > 0))").code(0);
+    ask("begin;\ninsert into t values (0);\ninsert into t values (1);\ncommit;").code(1);
+    ask("select count(*) from t").code(0).wrote("0\n");
     host.stop();
 }
 

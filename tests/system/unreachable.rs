@@ -112,7 +112,10 @@ impl Site {
         let bob = format!("  bob: {{key: {}, operator: true}}\n", site.key("bob"));
         for (name, pool, guests) in [("alpha", "default", ann.clone() + &bob), ("beta", "reports", ann)] {
             let mut host = site.machine(name, &format!("{hosts}access:\n{guests}"));
-            host.add_worker(site.zhit(&host, name, &["worker", "--pool", pool]).start());
+            host.add_worker(
+                site.zhit(&host, name, &["worker", "--pool", pool, "--builtin", "hello"])
+                    .start(),
+            );
             host.wait_for_slots(1);
             site.hosts.push(host);
         }

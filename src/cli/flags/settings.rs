@@ -1,6 +1,7 @@
 //! Turns the declarations in `layout/settings/` into flags, and reads their values.
 
 use std::ffi::OsStr;
+use std::iter;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 
@@ -42,7 +43,8 @@ fn settings_of(role: Role) -> impl Iterator<Item = &'static Setting> {
 
 impl<C: HasSettings> Args for SettingArgs<C> {
     fn augment_args(command: Command) -> Command {
-        command.args(settings_of(C::ROLE).map(|setting| flag_of(setting, C::ROLE)))
+        let flags = |setting| iter::once(flag_of(setting, C::ROLE)).chain(negation_of(setting));
+        command.args(settings_of(C::ROLE).flat_map(flags))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -62,14 +64,33 @@ impl<C: HasSettings> FromArgMatches for SettingArgs<C> {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for setting in settings_of(C::ROLE) {
-            // The raw value of a switch is "true" or "false".
-            for text in matches.get_raw(setting.name).into_iter().flatten() {
+            for text in typed_values(setting, matches) {
                 let result = setting.read_flag(&mut self.values, text);
                 result.map_err(|cause| clap::Error::raw(ErrorKind::ValueValidation, cause))?;
             }
         }
         Ok(())
     }
+}
+
+/// The values that the command line gives to a setting, as a layout would write them.
+fn typed_values<'a>(setting: &Setting, matches: &'a ArgMatches) -> Vec<&'a OsStr> {
+    match setting.shape() {
+        Shape::Switch if matches.get_flag(setting.name) => vec![OsStr::new("true")],
+        Shape::Switch if setting.flag.negation.is_some_and(|(id, _)| matches.get_flag(id)) => vec![OsStr::new("false")],
+        Shape::Switch => Vec::new(),
+        Shape::Value(_) | Shape::List(_) => matches.get_raw(setting.name).into_iter().flatten().collect(),
+    }
+}
+
+fn negation_of(setting: &'static Setting) -> Option<Arg> {
+    let (long, help) = setting.flag.negation?;
+    let arg = Arg::new(long).long(long).help(help).help_heading(setting.flag.heading);
+    Some(
+        arg.hide_short_help(true)
+            .overrides_with(setting.name)
+            .action(ArgAction::SetTrue),
+    )
 }
 
 fn flag_of(setting: &'static Setting, role: Role) -> Arg {

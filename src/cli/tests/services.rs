@@ -27,7 +27,7 @@ pools:
     listen: {address: '127.0.0.1:7000', tls_cert: a.pem, tls_key: a.key, tls_clients: /ca.pem, server_speaks_first: true}
   raw: {handler: {server: [./db]}, framing: raw, slots: 8}
   slow: {handler: {server: [./db]}, limits: {timeout: 5m}}
-  calc: {handler: [bc], framing: lines, reuse: true, max_hits: 5, slots: 3, listen: calc.sock}
+  calc: {handler: [bc], framing: u32, reuse: true, max_hits: 5, slots: 3, listen: calc.sock}
   sort: {handler: [sort], listen: sort.sock}";
 
 fn serve(line: &str) -> ServeOptions {

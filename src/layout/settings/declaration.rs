@@ -79,6 +79,7 @@ impl Group {
                 details: None,
                 conflicts_with: None,
                 requires: None,
+                negation: None,
             },
         }
     }
@@ -120,6 +121,8 @@ pub struct Flag {
     pub conflicts_with: Option<&'static str>,
     /// The id of a flag that this one requires.
     pub requires: Option<&'static str>,
+    /// The name and the help of the flag that turns this switch off.
+    pub negation: Option<(&'static str, &'static str)>,
 }
 
 // The optional parts of a declaration.
@@ -156,6 +159,11 @@ impl Setting {
 
     pub(super) fn requires(mut self, id: &'static str) -> Self {
         self.flag.requires = Some(id);
+        self
+    }
+
+    pub(super) fn negation(mut self, long: &'static str, help: &'static str) -> Self {
+        self.flag.negation = Some((long, help));
         self
     }
 

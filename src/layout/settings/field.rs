@@ -23,6 +23,11 @@ pub(super) fn switch(place: fn(&mut Settings) -> &mut bool) -> Box<dyn Field> {
     TypedField::<bool, _>::boxed(Shape::Switch, place)
 }
 
+/// A switch that also has a flag to turn it off, because its default depends on other settings.
+pub(super) fn negatable(place: fn(&mut Settings) -> &mut Option<bool>) -> Box<dyn Field> {
+    TypedField::<bool, _>::boxed(Shape::Switch, place)
+}
+
 /// One value of the kind `K`, which the help calls `name`.
 pub(super) fn value<K: SettingKind>(
     name: &'static str,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zhit_core::protocol::limits::WARM_MAX;
 
 use super::declaration::{Change, Group, Key, Listing, Role, Setting};
-use super::field::{switch, value};
+use super::field::{negatable, switch, value};
 use crate::layout::lifecycle::{ExitWait, HiddenText};
 use crate::layout::marks::{EndText, Marks};
 use crate::layout::scalars::Count;
@@ -19,12 +19,14 @@ pub struct ProgramSettings {
     pub request_end: Option<String>,
     /// What the program prints after each reply.
     pub reply_end: Option<String>,
-    /// Whether a request fails if the program writes to stderr.
-    pub fails_on_stderr: bool,
+    /// Whether a request fails if the program writes to stderr, if the user has chosen.
+    pub fails_on_stderr: Option<bool>,
     /// The hidden request that is sent at each start.
     pub init: Option<String>,
     /// Whether the user explicitly asked for `reuse`; see [`keeps_program`](Self::keeps_program).
     pub reuses: bool,
+    /// Whether the user accepts reuse although nothing ties a reply to its request.
+    pub may_reuse_without_marks: bool,
     /// The hidden request between two Hits.
     pub reset: Option<String>,
     /// Whether a deadline or a cancel first sends SIGINT.
@@ -72,15 +74,19 @@ fn of_requests() -> Vec<Setting> {
             .help("What the program prints after each reply [default: {mark}]")
             .details(
                 "The reply is everything on stdout before TEXT and its newline. {status} matches the request's exit code; numbers outside \
-                 0 to 255 count as 255. Without {mark}, TEXT must be a whole line, such as EOS, and needs no --request-end.",
+                 0 to 255 count as 255. Without {mark}, TEXT must be a whole line, such as EOS, and any output after it fails the \
+                 request. Without --request-end, zhit refuses a request of several lines, because the program might answer each; if it \
+                 answers only once, add --request-end ''.",
             ),
         GROUP
-            .setting("fail_on_stderr", Change::Reload, switch(|all| &mut all.program.fails_on_stderr))
+            .setting("fail_on_stderr", Change::Reload, negatable(|all| &mut all.program.fails_on_stderr))
             .help("Fail a request if the program writes to stderr during it")
             .details(
-                "Most interpreters report errors only there. The Hit continues, and the program keeps its state. This also works \
-                 for a program that starts for each request, such as a converter that only warns about a damaged file.",
-            ),
+                "This is the default with --request-end or --reply-end, unless there is a {status}, because most interpreters report \
+                 errors only on stderr. It covers --init and --reset too. The Hit continues, and the program keeps its state. The flag \
+                 also works for a program that starts for each request, such as a converter that only warns about a damaged file.",
+            )
+            .negation("no-fail-on-stderr", "Let a request succeed even if the program writes to stderr"),
     ]
 }
 
@@ -105,8 +111,17 @@ fn of_lifecycle() -> Vec<Setting> {
                  cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
                  merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. A request that gives up while \
                  the program is still starting leaves it running.\n\n\
-                 Use this flag with a {mark}, or with --framing netstring or u32. With --framing lines or a fixed --reply-end, one extra \
-                 answer can shift replies to later callers.",
+                 With a {mark} but no {status}, this flag requires --reset, or one caller's writes could join another's open \
+                 transaction. With --framing lines or a fixed --reply-end, it requires --reuse-without-marks. Neither applies with \
+                 --max-hits 1.",
+            ),
+        GROUP
+            .setting("reuse_without_marks", Change::Reload, switch(|all| &mut all.program.may_reuse_without_marks))
+            .roles(&[Role::Worker, Role::Serve])
+            .help("Permit --reuse with --framing lines or a fixed --reply-end")
+            .details(
+                "If the program ever answers a request twice, later callers can receive each other's replies. Prefer a {mark}, \
+                 --framing netstring or u32, or --warm instead of --reuse.",
             ),
         GROUP
             .setting("reset", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.reset))
@@ -114,7 +129,8 @@ fn of_lifecycle() -> Vec<Setting> {
             .help("Hidden request between two Hits; implies --reuse")
             .details(
                 "zhit sends it once a Hit has ended, drops its stdout and logs its stderr. If the request fails or takes longer than \
-                 --grace, the next Hit gets a new program. Most programs need --fail-on-stderr for zhit to notice a failure.",
+                 --grace, the next Hit gets a new program. With a {mark}, --reset '' sends nothing, and declares that the \
+                 program needs no reset.",
             ),
         GROUP
             .setting("interrupt", Change::Reload, switch(|all| &mut all.program.interrupts))
@@ -147,10 +163,14 @@ impl ProgramSettings {
     /// # Errors
     /// If the end of a reply could never be found, or would be ambiguous.
     pub fn marks(&self) -> Result<Option<Marks>, String> {
-        Marks::new(self.request_end.clone(), self.reply_end.clone(), self.fails_on_stderr)
+        Marks::new(self.request_end.clone(), self.reply_end.clone())
     }
 
     pub(super) fn normalize(&mut self) {
+        let fails_by_default = matches!(self.marks(), Ok(Some(marks)) if !marks.has_status());
+        if self.fails_on_stderr == Some(false) && !fails_by_default {
+            self.fails_on_stderr = None;
+        }
         self.reuses = self.keeps_program();
         if self.warm == Some(0) {
             self.warm = None;

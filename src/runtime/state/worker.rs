@@ -1,5 +1,6 @@
 //! The state file of a worker: `members/wN.INCARNATION`. It has a record for each slot.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use zhit_core::broker::ThreadActivity;
@@ -45,7 +46,9 @@ const LOGGED: usize = CONTAINER + 1;
 /// What the worker runs, as a string; empty if that is unknown, or the worker accepts no more Hits.
 const PROGRAM: usize = LOGGED + 1;
 const PROGRAM_WORDS: usize = 16;
-const HEADER: usize = PROGRAM + PROGRAM_WORDS;
+/// A hash of the worker's command and directory; 0 if that is unknown, or the worker accepts no more Hits.
+const COMMAND: usize = PROGRAM + PROGRAM_WORDS;
+const HEADER: usize = COMMAND + 1;
 
 /// Index of this broadcast's words. The worker's first broadcast has the number 0.
 const fn broadcast(number: u64) -> usize {
@@ -221,14 +224,25 @@ impl WorkerFile {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
     }
 
-    /// Tells workers that join the pool later what this one runs. An empty name withdraws that.
-    pub fn set_program(&self, name: &str) {
+    /// Tells workers that join the pool later what this one runs. An empty name and `None` withdraw that.
+    pub fn set_program(&self, name: &str, command: Option<NonZeroU64>) {
+        self.0.header().store(COMMAND, command.map_or(0, NonZeroU64::get));
         self.0.header().store_text(PROGRAM, PROGRAM_WORDS, name);
     }
 
     /// What the worker runs; `None` if that is unknown.
     pub(in crate::runtime) fn program(&self) -> Option<String> {
         Some(self.0.header().text(PROGRAM, PROGRAM_WORDS)).filter(|name| !name.is_empty())
+    }
+
+    /// The hash of the worker's command and directory; `None` if that is unknown, as with release 0.17.0.
+    pub(in crate::runtime) fn command(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.0.header().load(COMMAND))
+    }
+
+    /// The worker's pid, if it is valid in this container.
+    pub(in crate::runtime) fn pid(&self) -> Option<u64> {
+        self.is_in_this_container().then(|| self.0.header().load(head::PID))
     }
 
     /// The name of the worker's pool.

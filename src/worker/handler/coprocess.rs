@@ -315,7 +315,7 @@ impl RunningHandler for Coprocess {
         let has_room_for_held = room >= self.held().len();
         let has_taken_input = self.read_output(now, room, done);
         let was_starting = self.is_starting();
-        let failure = self.hidden.turn(now, &mut self.process, &self.framing);
+        let failure = self.hidden.turn(now, &mut self.process, self.lifecycle.on_stderr);
         let failure = failure.or_else(|| self.enforce_start_limit(now));
         if was_starting && !self.is_starting() {
             self.on_started(now);

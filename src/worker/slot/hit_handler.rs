@@ -1,9 +1,8 @@
 //! The kinds of handler that a slot's Hit can have, or wait for.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::warn;
 use zhit_core::health::{Crash, Event};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Hit};
@@ -109,7 +108,7 @@ impl HitHandler {
         match self {
             Self::Server(_) => on_end_of_server(end, worker),
             Self::Coprocess(program) => {
-                on_end_of_coprocess(program, hit, end);
+                on_end_of_coprocess(program, hit);
                 if let Some(cause) = program.start_failure()
                     && worker.is_current(options)
                 {
@@ -156,27 +155,11 @@ fn on_end_of_server(end: &End, worker: &WorkerShared) {
     }
 }
 
-fn on_end_of_coprocess(program: &mut Coprocess, hit: &mut Hit, end: &End) {
+fn on_end_of_coprocess(program: &mut Coprocess, hit: &mut Hit) {
     if let Some(exit) = program.program_exit() {
         hit.on_program_exit(exit);
     }
     if hit.is_running() && !hit.is_running_for_client() {
         program.on_client_left();
     }
-    let has_succeeded = end.reply.as_ref().is_some_and(|(status, _)| status.is_ok());
-    if hit.lease().is_socket_caller && program.has_complained() && has_succeeded {
-        warn_of_lost_stderr(program.name());
-    }
-}
-
-/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that
-/// caller's data.
-fn warn_of_lost_stderr(name: &str) {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        warn!(
-            "{name} wrote to stderr during a request that counts as successful, so the caller does not see that text; if it reports \
-             errors there, add --fail-on-stderr"
-        );
-    });
 }

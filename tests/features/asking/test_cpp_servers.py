@@ -165,7 +165,7 @@ def test_a_sandbox_is_named_as_the_reason(alone):
 
 def test_a_server_asks_its_own_cluster_although_the_default_layout_is_another(cluster):
     cluster.site.write("zhit/layout.yaml", "cluster: production\n")
-    cluster.site.start("zhit", "worker", "--pool", "maps", "--on-broadcast", "touch production", log="production")
+    cluster.site.start("zhit", "worker", "--pool", "maps", "--builtin", "hello", "--on-broadcast", "touch production", log="production")
     cluster.site.run("zhit", "ping", "--wait-ready", "1m")
     servers = cluster.start("alpha", TO_SERVERS) + cluster.start("beta", TO_SERVERS)
     assert cluster.call("ask_in_plain_text", '={"method":"drop_cache","args":["x"]}')[0] == "0\n"

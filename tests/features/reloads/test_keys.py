@@ -185,7 +185,9 @@ class Row:
 
 PID = "os.getpid()"
 SHELL: Keys = {"pool.request_end": "echo {mark}"}
-REUSED: Keys = {**SHELL, "pool.reuse": True}
+WITH_STATUS: Keys = {"pool.request_end": "echo {mark} $?", "pool.reply_end": "{mark} {status}"}
+REUSED: Keys = {**WITH_STATUS, "pool.reuse": True}
+LINES: Keys = {"pool.handler": "while read x; do echo $$; done", "pool.framing": "lines"}
 FRAMED: Keys = {"pool.handler": ["cat"], "pool.framing": "u32"}
 SERVER: Keys = {"pool.handler": None, "pool.handler.server": [sys.executable, "-S", "server.py"], "pool.handler.processes": 1}
 SANDBOX: Keys = {"pool.sandbox": True}
@@ -219,9 +221,10 @@ def rows() -> list[Row]:
         Row("pool.warm", 3, SHELL, lambda s: s.children() >= 3, is_gradual=True),
         Row("pool.request_end", "echo new; echo {mark}", SHELL, answers("true", "new")),
         Row("pool.reply_end", "end{mark}", {"pool.request_end": "echo end{mark}"}, answers("echo a", "a")),
-        Row("pool.fail_on_stderr", True, SHELL, lambda s: s.site.start("zhit", "client", "echo a >&2").wait(PATIENCE) != 0),
+        Row("pool.fail_on_stderr", False, SHELL, lambda s: s.site.start("zhit", "client", "echo a >&2").wait(PATIENCE) == 0),
         Row("pool.init", "x=new", SHELL, answers("echo $x", "new")),
-        Row("pool.reuse", True, SHELL, keeps_process("echo $$")),
+        Row("pool.reuse", True, WITH_STATUS, keeps_process("echo $$")),
+        Row("pool.reuse_without_marks", True, LINES, keeps_process("a"), also={"pool.reuse": True}),
         Row("pool.reset", "x=new", REUSED, lambda s: s.ask("x=old") + s.ask("echo $x") == "new"),
         Row("pool.interrupt", True, SHELL, is_interrupted, is_gradual=True),
         Row("pool.exit_wait", "0s", {**SHELL, "pool.exit_wait": "10m"}, ends_process("trap 'sleep 1000' EXIT; echo $$"), blocks=True),

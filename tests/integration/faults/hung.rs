@@ -20,7 +20,7 @@ fn host_with_workers_and_times(timing: &[&str], workers: usize, script: &str) ->
     host.start_worker(&[timing, &["--", "sh", "-c", script]].concat());
     host.wait_for_slots(1);
     for _ in 1..workers {
-        host.start_worker(&[timing, &["--pool", "others"]].concat());
+        host.start_worker(&[timing, &["--pool", "others", "--builtin", "hello"]].concat());
     }
     host.wait_for_slots(workers as u32);
     host
@@ -166,7 +166,7 @@ fn a_stopped_broker_exits_when_it_continues_without_its_directory() {
 fn a_client_learns_of_a_killed_worker_after_all_handler_processes_have_ended() {
     for broker_dies in [false, true] {
         let mut host = host_with_workers(1, "echo $$ > $ROOM/started; sleep 1000 | cat");
-        host.start_worker(&["--pool", "others"]);
+        host.start_worker(&["--pool", "others", "--builtin", "hello"]);
         host.wait_for_slots(2);
         let client = host.patient_client(&["x"]).start();
         host.wait_for_file("started");

@@ -82,8 +82,8 @@ fn only_force_replaces_a_stopped_broker() {
 fn a_forced_takeover_leaves_no_time_for_another_broker() {
     for _ in 0..5 {
         let mut host = host_with_elected_broker("cat");
-        host.start_worker(&["--slots", "1", "--", "cat"]);
-        host.start_worker(&["--slots", "1", "--", "cat"]);
+        host.start_worker(&["--slots", "1", "--", "sh", "-c", "cat"]);
+        host.start_worker(&["--slots", "1", "--", "sh", "-c", "cat"]);
         host.wait_for_slots(4);
         let forced = host.zhit(&["broker", "--takeover", "--force"]).start();
         let pid = forced.pid();
@@ -198,7 +198,7 @@ fn a_worker_backs_off_and_logs_it_if_its_brokers_keep_dying() {
 fn a_broker_survives_the_worker_that_started_it() {
     let mut host = host_with_elected_broker("cat");
     let pid = host.elected_broker().expect("a broker");
-    host.start_worker(&["--pool", "other"]);
+    host.start_worker(&["--pool", "other", "--builtin", "hello"]);
     host.wait_for_slots(3);
     // It was the first worker that started the broker.
     host.take_first_worker().end_by(Signal::KILL);

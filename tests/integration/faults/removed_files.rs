@@ -306,7 +306,8 @@ fn a_hit_outlives_the_replacement_of_its_workers_directory() {
         fs::create_dir(entry.path()).unwrap();
     }
     host.worker().wait_for_stderr("registering anew");
-    host.start_worker(&["--pool", "other"]).wait_for_stderr("serves pool");
+    host.start_worker(&["--pool", "other", "--builtin", "hello"])
+        .wait_for_stderr("serves pool");
     // A broker cleans up before it exits.
     host.take_broker().end_by(Signal::TERM).code(0);
     host.make_file("go");

@@ -13,7 +13,7 @@ use super::copies::{HEAD, Machine};
 use super::{LONG, start_in_room};
 
 /// A program that keeps answering with the version that it found at its start.
-const PRIVATE: &str = "serve --listen app.sock --slots 1 --framing lines --reuse -- \
+const PRIVATE: &str = "serve --listen app.sock --slots 1 --framing lines --reuse --reuse-without-marks -- \
                        sh -c 'v=$(cat version); while read -r _; do echo private $v; done'";
 
 /// The hosts alpha and beta have a worker, and gamma has only a broker. ann is an operator, and web is a guest.

@@ -25,10 +25,13 @@ fn a_worker_warns_if_its_pool_runs_another_program() {
         host.start_worker(arguments).wait_for_stderr("serves pool");
         host.take_worker().end_by(Signal::TERM).code(0).stderr
     };
-    let log = log_of(&["--", "wc", "-l"]);
+    let log = log_of(&["--pool", "default", "--", "wc", "-l"]);
     let warning = "worker w1 of pool default runs sort, but this one runs wc, and";
     assert_eq!(log.matches(warning).count(), 1, "{log}");
-    for arguments in [&["--", "/usr/bin/sort", "-r"][..], &["--pool", "other", "--", "wc"]] {
+    for arguments in [
+        &["--pool", "default", "--", "/usr/bin/sort", "-r"][..],
+        &["--pool", "other", "--", "wc"],
+    ] {
         let log = log_of(arguments);
         assert!(!log.contains("but this one runs"), "{log}");
     }

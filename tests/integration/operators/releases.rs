@@ -182,8 +182,8 @@ fn a_relative_layout_that_stays_in_the_old_release_needs_a_restart() {
 
 #[test(wide("real time"))]
 fn a_reused_program_that_cannot_start_is_refused() {
-    let only_mark = "--reuse --request-end 'echo {mark}' -- sh -c '. ./library && exec sh'";
-    let with_child = "--reuse --request-end 'echo {mark}' -- sh -c 'tail -f /dev/null & . ./library && exec sh'";
+    let only_mark = "--reset '' --request-end 'echo {mark}' -- sh -c '. ./library && exec sh'";
+    let with_child = "--reset '' --request-end 'echo {mark}' -- sh -c 'tail -f /dev/null & . ./library && exec sh'";
     for arguments in [
         &format!("{REUSED} -- sh"),
         &format!("{REUSED} --warm 1 -- sh"),
@@ -289,10 +289,7 @@ fn without_an_idle_slot_the_program_is_not_tested() {
 fn a_refused_init_stops_the_rollout_every_time() {
     let site = Deployment::started();
     let [_, beta] = site.hosts();
-    site.change(
-        "[./program]",
-        "[sh], request_end: 'echo {mark}', reuse: true, init: exit",
-    );
+    site.change("[./program]", "[sh], request_end: 'echo {mark}', reset: '', init: exit");
     for _ in 0..2 {
         assert_reload(
             beta,
@@ -332,7 +329,7 @@ fn a_resource_shortage_is_reported_but_does_not_stop_the_rollout() {
     assert_reload(alpha, &["--layout-only"], 0, "done: cannot start a handler on alpha");
     site.change(
         "[./program, ' 2'], slots: 2",
-        "[sh], request_end: 'echo {mark}', reuse: true, slots: 3",
+        "[sh], request_end: 'echo {mark}', reset: '', slots: 3",
     );
     assert_reload(
         alpha,

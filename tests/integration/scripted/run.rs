@@ -9,7 +9,7 @@ use support::site::{self, Reply};
 
 use super::program::{self, Programs};
 use super::requests::{Client, Outcome, Request, Verb};
-use super::settings::{HITS_MAX, Keep, Settings};
+use super::settings::{Ends, HITS_MAX, Keep, Settings};
 
 /// The name of the listener's socket in the host's test directory.
 const SOCKET: &str = "socket";
@@ -140,6 +140,7 @@ impl Run {
         for request in requests {
             let must_succeed = match request.verb {
                 Verb::Fail | Verb::Crash => false,
+                Verb::Chatter => self.settings.ends == Ends::Mark,
                 Verb::Stderr => !self.settings.fail_on_stderr,
                 _ => true,
             };

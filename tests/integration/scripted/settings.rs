@@ -145,17 +145,25 @@ impl Settings {
             Ends::Lines => (&["--framing", "lines"], "lines"),
         };
         let may_print_banner = self.ends == Ends::Mark || (self.ends == Ends::Fixed && self.init);
-        let parts: [(bool, &[&str]); 16] = [
+        let parts: [(bool, &[&str]); 18] = [
             (true, framing),
             (true, &["--grace", if self.short_grace { "100ms" } else { NEVER }]),
             (self.keep == Keep::Reuse, &["--reuse"]),
             (self.keep == Keep::Reset, &["--reset", "reset"]),
+            (
+                self.keep != Keep::No && self.ends != Ends::Mark,
+                &["--reuse-without-marks"],
+            ),
             (self.init, &["--init", "init"]),
             (self.interrupt, &["--interrupt"]),
             (self.several_slots, &["--slots", "3"]),
             (self.warm, &["--warm", "1"]),
             (self.max_hits, &["--max-hits", HITS_MAX_TEXT]),
             (self.fail_on_stderr, &["--fail-on-stderr"]),
+            (
+                !self.fail_on_stderr && self.ends == Ends::Fixed,
+                &["--no-fail-on-stderr"],
+            ),
             (self.lingers, &["--exit-wait", "0s"]),
             (
                 self.sandbox,

@@ -38,7 +38,7 @@ fn a_pool_that_the_listeners_key_may_not_use_gives_code_7() {
     let guest = format!("  web: {{key: {}, pools: [own]}}\n", key.trim_end());
     fs::write(&cluster.layout, format!("{layout}access:\n{guest}")).expect("a layout");
     for pool in ["own", "cad"] {
-        cluster.hosts[0].start_worker(&["--pool", pool]);
+        cluster.hosts[0].start_worker(&["--pool", pool, "--builtin", "hello"]);
     }
     cluster.hosts[0].wait_for_slots(2);
     assert_refused(&web, &["--pool", "cad"], 7, "your key may not use pool cad on alpha");

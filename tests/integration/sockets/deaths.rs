@@ -111,7 +111,7 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
         let ping = host.zhit(&["ping", "alpha/w1/1"]).run().code(0).text();
         ping.contains("  runs  ").then_some(())
     });
-    host.start_worker(&["--builtin", "echo"]);
+    host.start_worker(&["--pool", "default", "--builtin", "echo"]);
     signal(pid.trim().parse().expect("a pid"), Signal::KILL);
     client.wait().code(0).wrote("r0\n");
     assert!(!host.room().join("notes").exists(), "the first server has run it, too");

@@ -41,7 +41,7 @@ fn the_log_names_clients_without_a_slot_and_lost_ones() {
 #[test(wide("CPU time"))]
 fn the_log_names_lost_clients_that_the_listener_relays() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     cluster.hosts[1].start_worker(&["--pool", "web", "--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();

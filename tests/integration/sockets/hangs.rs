@@ -19,7 +19,7 @@ fn callers_avoid_a_stopped_server_until_it_answers_again() {
     other.wait_for_stderr("server up");
     // Make `--patience` unlimited, or the worker would report a different reason once it expired.
     let timing = ["--grace", "200ms", "--patience", NEVER];
-    host.start_worker(&[&timing, &["--slots", "2", "--connect", path][..]].concat());
+    host.start_worker(&[&timing, &["--pool", "default", "--slots", "2", "--connect", path][..]].concat());
     host.wait_for("both servers", |pong| {
         pong.workers.iter().all(|worker| worker.server == ServerState::Working) && pong.workers.len() == 2
     });

@@ -114,7 +114,7 @@ fn a_program_that_speaks_first_does_not_run_again_if_its_worker_dies() {
     let script = r#"[ -e "$0" ] && { echo again; exit; }; : >"$0"; exec cat"#;
     let path = runs.to_str().expect("a path");
     let worker = ["--pool", "web", "--", "sh", "-c", script, path];
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     cluster.hosts[1].start_worker(&worker);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();
@@ -134,7 +134,7 @@ fn a_program_that_speaks_first_does_not_run_again_if_its_worker_dies() {
 fn a_server_on_another_host_speaks_first() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     let (server, received) = greet(&cluster.hosts[1], u64::MAX);
-    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[0].start_worker(&["--pool", "other", "--builtin", "hello"]);
     cluster.hosts[1].start_worker(&["--pool", "web", "--framing", "raw", "--connect", &server]);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();

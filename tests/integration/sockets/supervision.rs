@@ -33,8 +33,8 @@ fn answer(mut connection: impl std::io::Read + std::io::Write) {
 #[test(wide("CPU time"))]
 fn callers_avoid_workers_whose_server_does_not_work() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
-    host.start_worker(&["--slots", "2", "--server", "--", "false"]);
-    host.start_worker(&["--slots", "2", "--connect", "/nowhere/socket"]);
+    host.start_worker(&["--pool", "default", "--slots", "2", "--server", "--", "false"]);
+    host.start_worker(&["--pool", "default", "--slots", "2", "--connect", "/nowhere/socket"]);
     wait_for_servers(&host, 2, ServerState::Failed);
     let site = SocketHost::of(host, &[]);
     for _ in 0..20 {
@@ -100,7 +100,7 @@ fn a_caller_that_a_dead_server_never_accepted_moves_to_another_worker() {
         site.host
             .wait_for("the page to have a slot", |pong| pong.workers[0].busy == 1);
         let SocketHost { mut host, listener } = site;
-        host.start_worker(&["--server", "--", server()]);
+        host.start_worker(&["--pool", "default", "--server", "--", server()]);
         wait_for_servers(&host, 2, ServerState::Working);
         kill_process(process, Signal::KILL).expect("a stopped server");
         assert_ne!(text(waiting.reply()), before);

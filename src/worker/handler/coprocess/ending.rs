@@ -244,12 +244,7 @@ impl Coprocess {
             (Phase::Receiving(_) | Phase::Replying(..), Some(exit)) => (Some(self.reply_after_exit(exit)), why),
             _ => (None, why),
         };
-        let reply = reply.map(|reply| match &self.framing {
-            Ends::Marked(marks) if marks.fails_on_stderr && self.has_stderr && reply.0.is_ok() => {
-                (Status::Exit(1), format!("{} wrote to stderr", self.process.name))
-            }
-            _ => reply,
-        });
+        let reply = reply.map(|reply| self.judge_stderr(reply));
         let next = why.map_or(NextHandler::Same, NextHandler::Nothing);
         Some(End { reply, next })
     }
@@ -272,10 +267,5 @@ impl Coprocess {
             Some(line) => (status, format!("{note}; its last output was {line}")),
             None => (status, note),
         }
-    }
-
-    /// Whether the program wrote to stderr during the last request, in a way that `--fail-on-stderr` would detect.
-    pub const fn has_complained(&self) -> bool {
-        self.has_stderr && matches!(self.framing, Ends::Marked(_))
     }
 }

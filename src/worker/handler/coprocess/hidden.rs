@@ -7,7 +7,7 @@ use humantime::format_duration;
 use zhit_core::protocol::Moment;
 
 use super::printed::OutputTail;
-use crate::layout::Ends;
+use crate::layout::OnStderr;
 use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::notes::excerpt;
 use crate::worker::handler::process::HandlerProcess;
@@ -44,11 +44,17 @@ pub(super) struct Fault {
     text: String,
     /// Replaces a text that quotes the program.
     summary: Option<&'static str>,
+    /// Follows the program's last output.
+    advice: &'static str,
 }
 
 impl From<String> for Fault {
     fn from(text: String) -> Self {
-        Self { text, summary: None }
+        Self {
+            text,
+            summary: None,
+            advice: "",
+        }
     }
 }
 
@@ -76,11 +82,12 @@ impl HiddenRequest {
 
     /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the
     /// user supplied.
-    fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<Fault> {
+    fn fault(&self, process: &mut HandlerProcess, on_stderr: OnStderr) -> Option<Fault> {
         if let Some(Err(what)) = &self.result {
             return Some(Fault {
                 text: format!("replied with {what}"),
                 summary: Some("sent an invalid reply"),
+                advice: "",
             });
         }
         if !matches!(self.purpose, Purpose::Init | Purpose::Reset) || !self.sent.is_written() {
@@ -90,13 +97,17 @@ impl HiddenRequest {
             return Some(Fault {
                 text: format!("reported {}", excerpt(format!("fail {code} {message}").as_bytes())),
                 summary: Some("reported a failure"),
+                advice: "",
             });
         }
-        let fails_on_stderr = matches!(ends, Ends::Marked(marks) if marks.fails_on_stderr);
         match self.result {
             _ if process.has_unread() => None,
             Some(Ok(status)) if status != 0 => Some(format!("replied with status {status}").into()),
-            Some(Ok(_)) if fails_on_stderr && self.has_stderr => Some("wrote to stderr".to_owned().into()),
+            Some(Ok(_)) if on_stderr.fails() && self.has_stderr => Some(Fault {
+                text: "wrote to stderr".to_owned(),
+                summary: None,
+                advice: on_stderr.advice(),
+            }),
             _ => None,
         }
     }
@@ -190,12 +201,12 @@ impl HiddenRequests {
 
     /// Finishes the current request if it has been answered, and writes the next. A failure discards all remaining
     /// requests.
-    pub(super) fn turn(&mut self, now: Moment, process: &mut HandlerProcess, ends: &Ends) -> Option<Failure> {
+    pub(super) fn turn(&mut self, now: Moment, process: &mut HandlerProcess, on_stderr: OnStderr) -> Option<Failure> {
         if process.is_stopping() {
             self.clear();
         }
         let current = self.0.front()?;
-        if let Some(fault) = current.fault(process, ends) {
+        if let Some(fault) = current.fault(process, on_stderr) {
             return self.fail(&process.name, fault, false);
         }
         if current.result.is_some() && !process.has_unread() && process.stdin.wants_more() {
@@ -238,12 +249,13 @@ impl HiddenRequests {
         let has_init = self.has(Purpose::Init);
         let mut current = self.0.pop_front()?;
         self.clear();
-        let Fault { text, summary } = fault;
+        let Fault { text, summary, advice } = fault;
         let summary = format!("{name} {}", summary.unwrap_or(&text));
         let mut cause = format!("{name} {text}");
         if let Some(line) = current.output().last_line() {
             cause = format!("{cause}; its last output was {line}");
         }
+        cause.push_str(advice);
         current.stdout.push(current.sent.held());
         if current.purpose == Purpose::Greeting {
             current

@@ -20,8 +20,6 @@ pub enum Reason {
     Cancelled,
     /// A client left during its request.
     ClientLeft,
-    /// The program received several lines without an end command, so it may still be answering them.
-    SeveralLines,
     /// The program received a line with a carriage return in it, which it may have answered twice.
     CarriageReturn,
     /// The program wrote this output between two requests.
@@ -49,12 +47,7 @@ impl Reason {
     pub const fn is_surprising(&self) -> bool {
         matches!(
             self,
-            Self::SeveralLines
-                | Self::CarriageReturn
-                | Self::StrayOutput(_)
-                | Self::ResetFailed(_)
-                | Self::Ended(_)
-                | Self::MaxMemory(_)
+            Self::CarriageReturn | Self::StrayOutput(_) | Self::ResetFailed(_) | Self::Ended(_) | Self::MaxMemory(_)
         )
     }
 }
@@ -66,9 +59,6 @@ impl fmt::Display for Reason {
             Self::Deadline => f.write_str("a request passed its deadline"),
             Self::Cancelled => f.write_str("a request was cancelled"),
             Self::ClientLeft => f.write_str("a client disconnected during its request"),
-            Self::SeveralLines => {
-                f.write_str("it may still be answering a request of several lines; add --request-end to delimit them")
-            }
             Self::CarriageReturn => f.write_str(
                 "a request contained a carriage return, so it may answer twice; use a {mark} or a length prefix instead of --framing lines",
             ),
@@ -125,11 +115,11 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Records a reason why the program cannot serve another Hit. Returns whether it is the first reason of its kind.
-    pub(super) fn note(&mut self, reason: Reason) -> bool {
+    /// Records a reason why the program cannot serve another Hit.
+    pub(super) fn note(&mut self, reason: Reason) {
         if !self.is_used && matches!(reason, Reason::Deadline | Reason::Cancelled | Reason::ClientLeft) {
             // The program has not seen that request.
-            return false;
+            return;
         }
         let is_new = self
             .flaws
@@ -138,7 +128,6 @@ impl History {
         if is_new {
             self.flaws.push(reason);
         }
-        is_new
     }
 
     /// Records that a client's request was written to the program.
@@ -159,8 +148,8 @@ impl History {
     pub(super) fn on_reply(&mut self, status: Status) {
         self.has_replied = true;
         match status {
-            Status::Deadline => _ = self.note(Reason::Deadline),
-            Status::Cancelled => _ = self.note(Reason::Cancelled),
+            Status::Deadline => self.note(Reason::Deadline),
+            Status::Cancelled => self.note(Reason::Cancelled),
             _ => {}
         }
     }
@@ -310,8 +299,8 @@ mod tests {
         history.on_request();
         end_hit(&mut history, 0).unwrap();
         history.on_stray_output("stderr", b"late\n");
-        assert!(history.note(Reason::ClientLeft));
-        assert!(!history.note(Reason::StrayOutput("more".to_owned())));
+        history.note(Reason::ClientLeft);
+        history.note(Reason::StrayOutput("more".to_owned()));
         let reason = history.reason_to_end(START, SlotFacts::default()).unwrap();
         assert_eq!(reason.to_string(), "it wrote \"late\" to stderr without a request");
     }

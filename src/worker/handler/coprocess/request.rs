@@ -7,7 +7,7 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
 use super::hidden::Purpose;
-use super::{Coprocess, Phase, Reason};
+use super::{BROKEN_FRAMING, Coprocess, Phase, Reason};
 use crate::layout::{Ends, Framing, has_several_lines};
 use crate::worker::handler::Remark;
 use crate::worker::handler::framing::Decoded;
@@ -46,7 +46,15 @@ impl Coprocess {
             );
             return self.reply(now, (Status::Refused, note));
         };
-        self.warn_of_several_lines(seq, &body);
+        // Without an end command, the program may answer each line, and only the first answer would count as the reply.
+        if matches!(&self.framing, Ends::Marked(marks) if marks.request_end.is_none()) && has_several_lines(&body) {
+            let note = format!(
+                "cannot send several lines to {}: its reply would stop at the first --reply-end; send each line separately with zhit \
+                 client --lines, or give the worker --request-end '' if the program answers only once",
+                self.process.name
+            );
+            return self.reply(now, (Status::Refused, note));
+        }
         if self.framing == Ends::Framed(Framing::Lines) && has_inner_carriage_return(&body) {
             self.history.note(Reason::CarriageReturn);
         }
@@ -56,23 +64,6 @@ impl Coprocess {
                 self.phase = Phase::Replying(sent, None);
             }
             Err(why) => self.reply(now, (Status::Refused, why)),
-        }
-    }
-
-    /// Without an end command, the program may answer each line separately, and only the first answer counts as the
-    /// reply.
-    fn warn_of_several_lines(&mut self, seq: u64, body: &[u8]) {
-        let lacks_end_command = matches!(&self.framing, Ends::Marked(marks) if marks.request_end.is_none());
-        if !lacks_end_command || !has_several_lines(body) {
-            return;
-        }
-        let is_new = self.history.note(Reason::SeveralLines);
-        if is_new {
-            self.remarks.push_advice(Remark::warning(format!(
-                "request {seq} has several lines, but its reply stops at the first --reply-end; if {} answers each line \
-                 separately, send them as separate requests with zhit client --lines",
-                self.process.name
-            )));
         }
     }
 
@@ -135,6 +126,16 @@ impl Coprocess {
         self.reply(now, reply);
     }
 
+    /// Turns a successful reply into a failure if the program wrote to stderr, and that counts.
+    pub(super) fn judge_stderr(&self, reply: Reply) -> Reply {
+        let on_stderr = self.lifecycle.on_stderr;
+        if !(on_stderr.fails() && self.has_stderr && reply.0.is_ok()) {
+            return reply;
+        }
+        let note = format!("{} wrote to stderr{}", self.process.name, on_stderr.advice());
+        (Status::Exit(1), note)
+    }
+
     /// Handles unsolicited output on stdout.
     fn on_stray_output(&mut self, now: Moment, bytes: &[u8]) {
         self.history.on_stray_output("stdout", bytes);
@@ -154,12 +155,18 @@ impl Coprocess {
         let quoting = format!("{name} wrote {}", excerpt(bytes));
         let wrote = self.without_foreign_output(now, quoting, format!("{name} wrote output (see the worker's log)"));
         let advice = self.advice_on_stray_output();
-        if let Phase::ReadingRest(..) = self.phase {
+        match &mut self.phase {
+            // Only a mark proves that the earlier output was the reply, and all of it.
+            Phase::ReadingRest(reply, _) if reply.0.is_ok() && !self.framing.has_mark() => {
+                let note = format!("{wrote} after its reply, so the reply cannot be trusted{advice}");
+                *reply = (Status::Exit(BROKEN_FRAMING), note);
+            }
             // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would
             // never learn why the process was killed.
-            self.remarks.push(Remark::warning(format!(
+            Phase::ReadingRest(..) => self.remarks.push(Remark::warning(format!(
                 "{wrote} after its reply, and zhit dropped it{advice}"
-            )));
+            ))),
+            _ => {}
         }
         self.kill(
             now,

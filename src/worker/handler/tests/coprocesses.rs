@@ -1,7 +1,7 @@
 //! Co-processes: requests that end early, and what follows them.
 
 use super::*;
-use crate::layout::{Ends, Framing, Lifecycle, Marks, Reuse};
+use crate::layout::{Ends, Framing, Lifecycle, Marks, OnStderr, Reuse};
 use crate::worker::handler::{Coprocess, SlotFacts};
 
 /// More bytes than a pipe holds.
@@ -141,11 +141,16 @@ fn the_rest_of_a_failed_reply_is_dropped() {
 /// The mark arrives long before the slow client has taken all of stderr.
 #[test]
 fn stderr_stays_with_its_request_when_output_has_little_room() {
-    let marks = Marks::new(Some("echo {mark}".into()), None, true).unwrap().unwrap();
-    let mut hit = Served::with_ends(
+    let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
+    let lifecycle = Lifecycle {
+        on_stderr: OnStderr::Fail,
+        ..Lifecycle::default()
+    };
+    let mut hit = Served::with_lifecycle(
         "seq 999 >&2; echo banner; exec sh",
         Ends::Marked(Arc::new(marks)),
         NO_LIMITS,
+        lifecycle,
     );
     for (request, status) in [("", Status::Ok), ("seq 999 >&2;", Status::Exit(1)), ("", Status::Ok)] {
         let asked = hit.ask_with(format!("{request} seq 99").into_bytes(), 23);
@@ -158,7 +163,7 @@ fn stderr_stays_with_its_request_when_output_has_little_room() {
 
 #[test]
 fn a_start_without_a_request_has_a_time_limit() {
-    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
     hit.process.keep_unused(now());
     let limit_at = hit.process.next_deadline().unwrap();
@@ -176,7 +181,7 @@ fn the_start_that_a_reload_tests_may_take_longer() {
 
     use crate::worker::start_test::SharedStartTest;
 
-    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
     let test = SharedStartTest::new(now());
     hit.process.start_reporter = test.on_slot(1, Availability::Cleared);
@@ -187,7 +192,7 @@ fn the_start_that_a_reload_tests_may_take_longer() {
 
 #[test]
 fn a_spared_start_holds_back_only_requests_that_could_outlast_its_limit() {
-    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
     let lifecycle = Lifecycle {
         reuse: Some(Reuse {
             reset: None,

@@ -69,7 +69,7 @@ fn scan<'a>(marks: &Marks, pieces: impl IntoIterator<Item = &'a [u8]>) -> (Vec<u
 #[test]
 fn output_may_be_split_at_every_position() {
     for (request_end, reply_end, end, status, misses) in DIALECTS {
-        let marks = Marks::new(Some(request_end.into()), Some(reply_end.into()), false)
+        let marks = Marks::new(Some(request_end.into()), Some(reply_end.into()))
             .unwrap()
             .unwrap();
         let words = [misses, &["row\n", "\0\u{ff}", "12", "\r."]].concat();
@@ -91,6 +91,6 @@ fn output_may_be_split_at_every_position() {
 
 #[test]
 fn an_unfinished_line_is_passed_on_at_once() {
-    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
     assert_eq!(scan(&marks, [&b"12 done, 121"[..]]).0, b"12 done, ");
 }
