@@ -194,7 +194,7 @@ fn json_has_one_object_for_each_reply() {
     let script = "cat; [ $ZHIT_SEQ != 2 ] || exit 3";
     let host = Host::with_script(1, &[], script);
     let client = host
-        .client(&["--format", "json", "a", "b", "c\n"])
+        .client(&["--no-fail-fast", "--format", "json", "a", "b", "c\n"])
         .arg(OsStr::from_bytes(b"\xff"));
     let ended = client.run().code(1);
     let seen = objects(&ended.text());
