@@ -5,8 +5,8 @@
 
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::{ExitVerdict, ProgramExit};
+use zhit_core::protocol::{Moment, Status};
 
 use super::{Coprocess, Phase};
 use crate::layout::{Ends, Framing};
@@ -66,7 +66,8 @@ impl Coprocess {
             if !self.has_exited_at_start {
                 log(&note);
             }
-            return Some(note).filter(|_| !self.is_failure_expected() || self.memory_note().is_some());
+            let has_died = matches!(exit.status, Status::Signal(_)) || self.memory_note().is_some();
+            return (has_died || !self.is_failure_expected()).then_some(note);
         }
         if let Some(note) = self.process.writers_note() {
             return Some(note).inspect(log);
