@@ -25,6 +25,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::protocol::calls::Calls;
 use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WAIT, WINDOW_BYTES,
 };
@@ -728,11 +729,10 @@ impl Session {
             reason,
             ack: self.exchange.replies.ack(),
             note: String::new(),
-            // The report may count on a `close` whose reply has not arrived.
             calls: if self.is_finished() {
                 self.exchange.call_report
             } else {
-                None
+                self.exchange.call_report.map(Calls::interrupted)
             },
         };
         (self.route(), Message::Close(close))

@@ -29,6 +29,7 @@ use std::mem::take;
 use bytes::Bytes;
 use zhit_core::Exit;
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::calls::{Calls, Instance};
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::stream::Piece;
 use zhit_core::session::Session;
@@ -55,7 +56,10 @@ pub(super) struct CallMode {
     /// What to send next, until the source has taken it.
     step: Option<Step>,
     file: Option<Destination>,
-    empty: Empty,
+    /// Whether writing the file can still fail.
+    is_writing: bool,
+    /// What the replies that are already printed have revealed.
+    instance: Instance,
 }
 
 impl CallMode {
@@ -65,14 +69,14 @@ impl CallMode {
             Some(Download::File(path)) => Some(Destination::open(path, stop)?),
             Some(Download::Stdout) | None => None,
         };
-        let empty = call.empty;
         let (conversation, first) = Conversation::start(call, format);
         Ok(Self {
             converter: Converter::new(conversation),
             piece: None,
             step: Some(first),
             file,
-            empty,
+            is_writing: false,
+            instance: Instance::Absent,
         })
     }
 
@@ -84,14 +88,28 @@ impl CallMode {
             piece: None,
             step: Some(step),
             file: None,
-            empty: Empty::default(),
+            is_writing: false,
+            instance: Instance::Absent,
         }
     }
 
     pub(super) fn send(&mut self, source: &mut Source, session: &mut Session) {
+        if self.is_writing && matches!(self.step, Some(Step::Finish(_))) {
+            // A full disk fails the call too, so the report must wait.
+            return;
+        }
         match self.step.take() {
             None => {}
-            Some(Step::Send(request)) => source.push_parts(request.parts, request.has_stream),
+            Some(Step::Send(request)) => {
+                if self.instance != Instance::Absent {
+                    // This counts if the client leaves in the middle of a generator, as before `| head`.
+                    session.report_call(Calls {
+                        instance: self.instance,
+                        has_failed: true,
+                    });
+                }
+                source.push_parts(request.parts, request.has_stream);
+            }
             Some(Step::Close(request, report)) => {
                 session.report_call(report);
                 source.push_parts(request.parts, false);
@@ -146,12 +164,14 @@ impl CallMode {
                 Event::Done(read) => {
                     let fix = "if this pool serves no methods, use a plain zhit client, without --call or --methods";
                     read.map_err(|why| ExitError::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
+                    self.instance = self.converter.conversation().instance();
                     if let Some(piece) = self.piece.take() {
                         printer.on_piece(now, piece, session, sink);
                     }
                 }
             }
         }
+        self.is_writing = self.file.is_some() && (self.is_busy() || !sink.is_idle());
         Ok(())
     }
 
@@ -181,7 +201,7 @@ impl CallMode {
     }
 
     fn keep_download(&mut self) -> Result<(), Failure> {
-        if let Some(why) = self.converter.conversation().arrival().refusal(self.empty) {
+        if let Some(why) = self.converter.conversation().refusal() {
             return Err(ExitError::with(Exit::HandlerFailed, why));
         }
         self.file.take().map_or(Ok(()), Destination::keep)

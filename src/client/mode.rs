@@ -164,8 +164,8 @@ impl Mode {
                 let exit = explain_end(driver, broker).unwrap_or(Exit::Success);
                 // Scripts run `--close` in traps, so it cannot tell whether they succeeded, and never commits.
                 if exit == Exit::Success && driver.session.earlier_calls().is_some_and(Calls::may_roll_back) {
-                    let why = "the Hit has ended, but its instance was still open, so __exit__ gets Lost and may roll back; to keep \
-                               the work, give --last to the final call";
+                    let why = "the Hit has ended, but its instance was still open, so its __exit__, if it has one, gets Lost \
+                               and may roll back; to keep the work, give --last to the final call";
                     return Err(ExitError::with(Exit::HandlerFailed, why));
                 }
                 Ok(exit)

@@ -67,8 +67,15 @@ fn an_exit_code_is_no_news_after_a_failed_request_or_with_a_fixed_reply_end() {
 
 #[test]
 fn a_crash_while_saving_fails_even_where_an_exit_code_would_not() {
-    let host = Host::with_script(1, &["--reply-end", "EOS"], "while read -r _; do echo EOS; done; kill -KILL $$");
-    host.patient_client(&["x"]).run().code(1).says("their work may not be saved");
+    let host = Host::with_script(
+        1,
+        &["--reply-end", "EOS"],
+        "while read -r _; do echo EOS; done; kill -KILL $$",
+    );
+    host.patient_client(&["x"])
+        .run()
+        .code(1)
+        .says("their work may not be saved");
     host.stop();
 }
 

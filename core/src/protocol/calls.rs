@@ -61,6 +61,18 @@ impl Calls {
         }
     }
 
+    /// The report of a client that leaves before its last reply, which may have been the one to `close`.
+    #[must_use]
+    pub const fn interrupted(self) -> Self {
+        match self.instance {
+            Instance::Closed => Self::unreported(true),
+            instance => Self {
+                instance,
+                has_failed: true,
+            },
+        }
+    }
+
     /// Adds the report of a later client.
     #[must_use]
     pub fn and(self, later: Self) -> Self {

@@ -118,7 +118,7 @@ impl Session {
         self.exchange.earlier_calls
     }
 
-    /// Sets what the slot learns about this client's call, provided that all its requests are answered.
+    /// Sets what the slot learns about this client's call. If a request is unanswered by then, the call has failed.
     pub const fn report_call(&mut self, report: Calls) {
         self.exchange.call_report = Some(report);
     }

@@ -87,6 +87,7 @@ pub struct Conversation {
     has_raised: bool,
     /// What the replies have revealed about the instance.
     instance: Instance,
+    empty: Empty,
 }
 
 impl Conversation {
@@ -122,6 +123,7 @@ impl Conversation {
             closes: call.closes,
             has_raised: false,
             instance: Instance::Absent,
+            empty: call.empty,
         };
         (conversation, Step::Send(first))
     }
@@ -205,7 +207,7 @@ impl Conversation {
 
     /// Closes the instance, if that is still this client's job.
     fn close(&mut self, raised: Option<Json>) -> Step {
-        let has_failed = self.has_raised;
+        let has_failed = self.has_raised || self.refusal().is_some();
         let report = |instance| Calls { instance, has_failed };
         if !take(&mut self.closes) {
             return Step::Finish(report(self.instance));
@@ -236,8 +238,13 @@ impl Conversation {
         self.printing.failure(why);
     }
 
-    pub(super) const fn arrival(&self) -> Arrival {
-        self.printing.results.arrival
+    /// Says why the download must not be stored.
+    pub(super) const fn refusal(&self) -> Option<&'static str> {
+        self.printing.results.arrival.refusal(self.empty)
+    }
+
+    pub(super) const fn instance(&self) -> Instance {
+        self.instance
     }
 
     pub(super) const fn has_raised(&self) -> bool {

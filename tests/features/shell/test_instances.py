@@ -3,7 +3,7 @@
 import pytest
 from support import Site, eventually
 
-from .rig import Client, serve
+from .rig import PYTHON_PATH, Client, host, serve
 
 
 @pytest.fixture(scope="module")
@@ -74,6 +74,7 @@ KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep 
         ("failed-script", "exit 9", 9, "Lost"),
         ("failed-call", "zhit client --call fail; zhit client --call read", 1, "Lost"),
         ("plain-request", """printf '{"method":"fail"}\\n' | zhit client""", 1, "Lost"),
+        ("refused-download", "zhit client --call read --into file --no-empty", 1, "Lost"),
         ("killed-call", KILLED_CALL, 1, "Lost"),
     ],
 )
@@ -88,3 +89,15 @@ def test_hold_fails_if_its_commit_fails(client):
 
 def test_hold_accepts_a_handled_failure_if_no_instance_can_roll_back(client):
     client.run("--hold", "--", "sh", "-c", "zhit client --new wrong:=1 --call read || true")
+
+
+def test_hold_rolls_back_if_a_download_cannot_be_written(site, client):
+    script = "printf tea | zhit client --new =full --new @/dev/stdin --call read --into /dev/full; true"
+    client.run("--hold", "--", "sh", "-c", script, code=1)
+    assert eventually("__exit__ has run", lambda: seen_by_exit(site, "full")) == "Lost"
+
+
+def test_hold_accepts_a_generator_that_is_cut_short_if_its_class_has_no_exit(site):
+    script = "zhit client --call countdown start:=100000000 | head -n 1"
+    site.worker("--pool", "plain", "--server", "--", *host("Library"), env=PYTHON_PATH)
+    assert Client(site, "--pool", "plain").run("--hold", "--", "sh", "-ec", script)[0] == b"100000000\n"
