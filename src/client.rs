@@ -17,4 +17,5 @@ mod run;
 mod wire;
 
 pub use options::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
+pub use report::explain_used_stdin;
 pub use run::run;

@@ -182,8 +182,17 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
     }
     let context = Context::small()?.with_key(key_of(&options.place));
     let home = runtime_path(&options.place)?;
-    if let Some(socket) = &options.socket {
-        crate::serve::find_private_pool(socket, &mut options.hit, &home, stop)?;
+    if let Some(socket) = &options.socket
+        && let Err(error) = crate::serve::find_private_pool(socket, &mut options.hit, &home, stop)
+    {
+        let has_no_slot = error
+            .downcast_ref()
+            .is_some_and(|error: &ExitError| error.exit == Exit::NoSlot);
+        if has_no_slot && options.input.has_used_stdin() {
+            crate::term::error(&format_args!("client: {error}"));
+            return Ok(client::explain_used_stdin());
+        }
+        return Err(error);
     }
     client::run(options, &context, &home, stop)
 }

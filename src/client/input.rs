@@ -12,7 +12,7 @@ use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use zhit_core::session::{Session, describe};
 
 use super::byte_order_mark::{IsUtf16, MarkFilter};
-use super::meter::{Meter, rest_of_file};
+use super::meter::Meter;
 use crate::client::Input;
 use crate::os::PipeWidener;
 
@@ -55,10 +55,7 @@ impl Source {
     /// Takes the requests from the input that was chosen on the command line.
     pub(super) fn new(input: &mut Input, widens_pipe: bool) -> Self {
         let meter = Meter::new(input);
-        // An argument such as `:=@-` was read with the command line. It opened stdin anew, which leaves a
-        // file unread.
-        let has_argument_from_stdin =
-            input.reads_stdin() && matches!(input, Input::Call(call) if !call.arguments.has_stream);
+        let has_used_stdin = input.has_used_stdin();
         let (arguments, stdin) = match input {
             Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
             Input::Lines => (Vec::new(), Stdin::Lines),
@@ -69,7 +66,7 @@ impl Source {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
             stdin,
             is_mid_request: stdin == Stdin::Whole,
-            has_used_stdin: has_argument_from_stdin && rest_of_file().is_none(),
+            has_used_stdin,
             mark_filter: MarkFilter::new(),
             widener: PipeWidener::new(widens_pipe),
             meter,

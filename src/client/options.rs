@@ -10,6 +10,7 @@ use zhit_core::protocol::{HitId, Timing};
 use zhit_core::session::{Config, HitName};
 
 use super::call::Call;
+use super::meter::rest_of_file;
 use crate::layout::{Handler, PlaceInCluster};
 use crate::net::OtherBrokers;
 use crate::sockets::recording::RecordedHit;
@@ -40,6 +41,13 @@ impl Input {
             }
             Self::Arguments(_) | Self::Replay(_) => false,
         }
+    }
+
+    /// Whether an argument such as `:=@-` has used up stdin while the command line was read. That opens stdin anew,
+    /// which leaves a file unread.
+    pub fn has_used_stdin(&self) -> bool {
+        let has_argument = self.reads_stdin() && matches!(self, Self::Call(call) if !call.arguments.has_stream);
+        has_argument && rest_of_file().is_none()
     }
 }
 

@@ -215,6 +215,12 @@ pub(super) fn explain_interruption(session: &Session) {
     }
 }
 
+/// Ends a client that has read stdin but got no slot. The usual exit codes would invite a plain retry.
+pub fn explain_used_stdin() -> Exit {
+    print_error(&"nothing ran, but stdin is used up; to retry, supply the input again");
+    Exit::Lost
+}
+
 pub(super) fn print_error(what: &dyn Display) {
     style::error(&format_args!("client: {what}"));
 }

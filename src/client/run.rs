@@ -304,9 +304,7 @@ impl Client {
         let exit = self.mode.finish(&self.driver, &mut self.broker)?;
         let has_no_slot = matches!(session.outcome(), Some(Outcome::NoSlot(_) | Outcome::NoBroker));
         if has_no_slot && self.source.has_used_stdin() {
-            // The usual exit codes would promise that the same command can be repeated.
-            report::print_error(&"nothing ran, but stdin is used up; to retry, supply the input again");
-            return Ok(Some(Exit::Lost));
+            return Ok(Some(report::explain_used_stdin()));
         }
         Ok(Some(exit))
     }

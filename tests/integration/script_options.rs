@@ -89,6 +89,12 @@ fn a_client_without_a_slot_leaves_stdin_unread_or_exits_with_6() {
     then_rest("--call f :=@-")
         .wrote("exit 6\n")
         .says("nothing ran, but stdin is used up");
+    sh(
+        &host,
+        "echo 1 | zhit client --pool ./absent.sock --wait 300ms --call f @/dev/fd/0",
+    )
+    .code(6)
+    .says("stdin is used up");
     host.stop();
 }
 

@@ -113,7 +113,9 @@ impl Arguments {
     }
 
     fn note_stdin(&mut self, path: &[u8]) -> Result<(), String> {
-        if matches!(path, b"-" | b"/dev/stdin") && std::mem::replace(&mut self.reads_stdin, true) {
+        if matches!(path, b"-" | b"/dev/stdin" | b"/dev/fd/0" | b"/proc/self/fd/0")
+            && std::mem::replace(&mut self.reads_stdin, true)
+        {
             return Err("only one argument can read stdin; pass the others as name@FILE".to_owned());
         }
         Ok(())

@@ -17,7 +17,7 @@ use super::document::Value;
 use super::json::Json;
 use super::printing::{Printing, Stream};
 use super::reader::{Message, Reader};
-use super::results::{Arrival, Empty, Role};
+use super::results::{Empty, Role};
 use super::values::marker_of;
 use crate::term::Format;
 
