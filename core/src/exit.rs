@@ -48,7 +48,7 @@ impl Exit {
         ("5", "no slot was free within --wait, or no worker serves the pool"),
         (
             "6",
-            "the Hit was lost, or stdin was used up without a slot; stderr says which requests ran or may have run",
+            "the Hit or its input was lost; stderr says which requests may have run",
         ),
         ("7", "another host refused access"),
         ("124", "a deadline passed (--timeout)"),

@@ -67,7 +67,7 @@ pub(super) struct ClientArgs {
     /// zhit reports which requests never ran, and leaves the Hit as usual. In a shared Hit, later commands still run.
     #[arg(hide_short_help = true, long, conflicts_with_all = WITHOUT_SERIES)]
     fail_fast: bool,
-    /// Run the remaining requests even after one has failed or timed out
+    /// Run the remaining requests even after one has failed
     #[arg(long, overrides_with = "fail_fast", conflicts_with_all = WITHOUT_SERIES)]
     no_fail_fast: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies

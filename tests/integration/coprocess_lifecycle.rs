@@ -285,7 +285,9 @@ fn an_interrupt_fails_one_request_and_keeps_the_state_for_that_hit_only() {
     host.add_worker(worker.start());
     host.wait_for_slots(1);
     let old = pid(&host);
-    let ended = host.client(&["--timeout", "3s", "x=3; sleep 1000", "echo $x $$"]).run();
+    let ended = host
+        .client(&["--no-fail-fast", "--timeout", "3s", "x=3; sleep 1000", "echo $x $$"])
+        .run();
     assert!(ended.text().ends_with(&format!("3 {old}\n")), "{}", ended.text());
     ended.says("request 1: sh: deadline of 3s passed; interrupted");
     assert_ne!(pid(&host), old);

@@ -103,7 +103,10 @@ fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
         .says("client --lines")
         .says("netstring")
         .says("u32");
-    let ended = lines.client(&["one", "two\nthree", "four"]).run().code(1);
+    let ended = lines
+        .client(&["--no-fail-fast", "one", "two\nthree", "four"])
+        .run()
+        .code(1);
     assert!(ended.text().contains("four 2 "), "the Hit goes on: {}", ended.text());
     lines.stop();
     // `cat` returns each frame unchanged, so it works with both framings.
@@ -169,7 +172,11 @@ fn unrequested_output_ends_the_hit_and_is_part_of_the_error() {
 #[test]
 fn an_invalid_frame_fails_its_request_and_ends_the_hit() {
     let host = host_with_framing(1, &[], "netstring", "head -c 2 >/dev/null; echo hello; sleep 1000");
-    let ended = host.patient_client(&["a", "b"]).run().code(6).wrote("");
+    let ended = host
+        .patient_client(&["--no-fail-fast", "a", "b"])
+        .run()
+        .code(6)
+        .wrote("");
     ended.says("such as 5:hello,").says("request 2 and later never ran");
     host.wait_for_handlers_to_end();
     host.stop();
@@ -179,7 +186,7 @@ fn an_invalid_frame_fails_its_request_and_ends_the_hit() {
 fn a_failed_request_does_not_end_the_hit() {
     let script = "while read -r line; do [ $line = bad ] && echo 'fail 7 no such thing' >&3 || echo $line $$; done";
     let host = host_with_framing(1, &[], "lines", script);
-    let ended = host.client(&["a", "bad", "b"]).run().code(1);
+    let ended = host.client(&["--no-fail-fast", "a", "bad", "b"]).run().code(1);
     let text = ended.text();
     let replies: Vec<_> = text.lines().map(|line| line.split(' ').collect::<Vec<_>>()).collect();
     assert_eq!(replies.len(), 2, "{text}");
@@ -196,7 +203,7 @@ fn a_process_that_exits_during_a_request_fails_it_and_ends_the_hit() {
         "lines",
         "read -r line; echo $line; read -r line; echo why >&2; exit 3",
     );
-    let ended = host.client(&["a", "b", "c"]).run().code(6);
+    let ended = host.client(&["--no-fail-fast", "a", "b", "c"]).run().code(6);
     ended
         .says("why\n")
         .says("sh: exit 3")

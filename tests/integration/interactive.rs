@@ -14,6 +14,7 @@ fn replies_can_have_any_length_and_state_survives_failures() {
     let flags = [&WITH_STATUS[..], &["--fail-on-stderr", "--warm", "1"]].concat();
     let host = Host::with_script(1, &flags, "echo banner; exec sh");
     let requests = [
+        "--no-fail-fast",
         "x=3",
         "(exit 7)",
         "echo oops >&2",

@@ -23,10 +23,8 @@ fn assert_nothing_left(host: &Host) {
 /// Returns the output lines of `command`, up to the next command or heading.
 fn output_of<'a>(text: &'a str, command: &str) -> Vec<&'a str> {
     let lines = text.lines().skip_while(|line| line.strip_prefix("$ ") != Some(command));
-    let lines = lines
-        .skip(1)
-        .take_while(|line| !line.is_empty() && !line.starts_with('$'));
-    lines.collect()
+    let lines = lines.skip(1).take_while(|line| !line.starts_with(['$', '#']));
+    lines.filter(|line| !line.is_empty()).collect()
 }
 
 /// Runs alone, because the tour uses a short patience to demonstrate hangs.

@@ -84,7 +84,7 @@ def test_hold_commits_only_if_the_script_and_all_its_calls_succeed(site, client,
 
 
 def test_hold_fails_if_its_commit_fails(client):
-    client.fails("--hold", "--", "zhit", "client", "--new", "=refused", "--new", "commits:=false", "--call", "read", says=("cannot commit",))
+    client.fails("--hold", "--", "sh", "-c", "zhit client --new =refused --new commits:=false --call read", says=("cannot commit",))
 
 
 def test_hold_accepts_a_handled_failure_if_no_instance_can_roll_back(client):

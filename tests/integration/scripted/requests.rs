@@ -61,7 +61,7 @@ pub(super) struct Client<'a> {
 impl<'a> Client<'a> {
     pub(super) fn start(host: &Host, programs: &'a Programs, flags: &[&str], requests: &'a [Request]) -> Self {
         eprintln!("  {requests:?}");
-        let mut command = host.patient_client(&[flags, &["--json"]].concat());
+        let mut command = host.patient_client(&[flags, &["--json", "--no-fail-fast"]].concat());
         for request in requests {
             command = command.arg(request.text());
         }
