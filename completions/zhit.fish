@@ -182,7 +182,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How lo
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Run no more requests after one has failed [default, unless you type --lines at a terminal]'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l no-fail-fast -d 'Run the remaining requests even after one has failed or timed out'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l no-fail-fast -d 'Run the remaining requests even after one has failed'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-status -d 'Exit with the program\'s code from the first failed request, and with 255 if zhit itself fails'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wide-pipes -d 'Enlarge the pipes on stdin and stdout to 1 MiB if a body is large'

@@ -189,7 +189,7 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
             .downcast_ref()
             .is_some_and(|error: &ExitError| error.exit == Exit::NoSlot);
         if has_no_slot && options.input.has_used_stdin() {
-            crate::term::error(&format_args!("client: {error}"));
+            term::error(&format_args!("client: {error}"));
             return Ok(client::explain_used_stdin());
         }
         return Err(error);
