@@ -9,7 +9,7 @@ use support::host::{Host, Start};
 fn a_failed_handler_gives_exit_code_1() {
     let host = Host::new();
     let failing = host
-        .client(&["--local", "--handler", "echo some; exit 3", "a", "b"])
+        .client(&["--local", "--handler", "echo some; exit 3", "--no-fail-fast", "a", "b"])
         .run();
     failing
         .code(1)

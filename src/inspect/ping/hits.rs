@@ -216,7 +216,7 @@ HIT               SLOT        POOL   STATE        FOR   HELD  CLIENT            
     }
 
     #[test]
-    fn only_busy_slots_are_asked_but_all_slots_of_busy_workers_if_the_broker_is_old() {
+    fn only_the_slots_that_a_broker_lists_as_busy_are_asked() {
         let worker = |id: u32, slots, busy| PongWorker {
             worker: WorkerId(id),
             pool: format!("pool{id}"),
@@ -245,7 +245,7 @@ HIT               SLOT        POOL   STATE        FOR   HELD  CLIENT            
         for host in ["alpha", "beta"] {
             hosts.record(host.to_owned(), Ok(pong(host)), rtt);
         }
-        assert_eq!(hosts.questions(ASKED), [], "beta's broker does not know the question");
+        assert_eq!(hosts.questions(ASKED), [], "beta's broker has skipped the question");
         let asked = |target: Option<&str>, pool| -> Vec<String> {
             let target = target.map(|target| target.parse().unwrap());
             let slots = busy_slots(&hosts, target.as_ref(), pool);
@@ -259,8 +259,9 @@ HIT               SLOT        POOL   STATE        FOR   HELD  CLIENT            
                 })
                 .collect()
         };
-        assert_eq!(asked(None, None), ["alpha/w1/2", "beta/w1/1", "beta/w1/2"]);
-        assert_eq!(asked(Some("beta/w1/1"), Some("pool1")), ["beta/w1/1"]);
+        assert_eq!(asked(None, None), ["alpha/w1/2"]);
+        assert_eq!(asked(Some("alpha/w1/2"), Some("pool1")), ["alpha/w1/2"]);
+        assert!(asked(Some("alpha/w1/1"), None).is_empty());
         assert!(asked(None, Some("pool2")).is_empty());
     }
 }

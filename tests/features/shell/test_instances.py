@@ -74,7 +74,7 @@ KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep 
         ("failed-script", "exit 9", 9, "Lost"),
         ("failed-call", "zhit client --call fail; zhit client --call read", 1, "Lost"),
         ("plain-request", """printf '{"method":"fail"}\\n' | zhit client""", 1, "Lost"),
-        ("refused-download", "zhit client --call read --into file --no-empty", 1, "Lost"),
+        ("refused-download", "zhit client --call read --into file --no-empty; true", 1, "Lost"),
         ("killed-call", KILLED_CALL, 1, "Lost"),
     ],
 )

@@ -15,7 +15,7 @@ fn a_killed_handler_fails_only_its_request() {
         &[],
         "[ $ZHIT_SEQ = 2 ] || exec cat; echo $$ > $ROOM/pid; exec sleep 1000",
     );
-    let client = host.patient_client(&["a", "b", "c"]).start();
+    let client = host.patient_client(&["--no-fail-fast", "a", "b", "c"]).start();
     kill_pid(&host.wait_for_file("pid"));
     // The Hit continues with the next request.
     let ended = client.wait().code(1).wrote("a\nc\n");

@@ -58,7 +58,7 @@ impl Case<'_> {
                     admitted.extend(numbers);
                 }
                 None if statement.starts_with("its requests ran") => {
-                    let has_all = self.client.replies.len() == self.client.plan.requests.len();
+                    let has_all = self.client.replies.len() == self.requests_to_run();
                     self.check(has_all, "H6: if its requests ran, a client has all its replies")?;
                     admitted.extend(self.own_runs.iter().map(|run| run.seq));
                 }

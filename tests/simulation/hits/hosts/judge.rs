@@ -140,7 +140,7 @@ impl<'a> Case<'a> {
     }
 
     /// How many of its requests the client wants to run: all, or with `--fail-fast` those up to the first failure.
-    fn requests_to_run(&self) -> usize {
+    pub(super) fn requests_to_run(&self) -> usize {
         let (plan, client) = (&self.client.plan, self.index);
         let stops_at = |index| plan.fails_fast() && fails(plan.key, Request { client, index });
         let last = (0..plan.requests.len()).position(stops_at);
