@@ -236,7 +236,11 @@ fn an_interrupted_broadcast_names_the_workers_that_have_not_answered() {
     let ended = command.end_by(Signal::INT).died_by(Signal::INT);
     ended.says("outstanding: alpha/w2\n").says("+ 1 outstanding in ");
     let timed = patient_broadcast(&host, &["--timeout", AMPLE, "x"]).run();
-    timed.code(124).says("outstanding");
+    // w2 and the issuer have the same deadline, so w2 is outstanding or has failed, depending on who notices it first.
+    timed
+        .code(124)
+        .says("waiting behind another broadcast on alpha/w2")
+        .says("expected 3 = 2 ok + 1 ");
     end(all);
     host.stop();
 }
