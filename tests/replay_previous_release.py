@@ -35,10 +35,17 @@ class Edit:
 
 
 # The exceptions for changed results. Each key quotes an upgrade step from the sections of CHANGELOG.md above the previous release's, with
-# any line breaks, and its edits do what that step tells users to do. For example:
-#
-#     "Add `--batch 1`": [Edit("docs/broadcast.md", "--stop-after 1", "--stop-after 1 --batch 1")],
-UPGRADE_STEPS: dict[str, list[Edit]] = {}
+# any line breaks, and its edits do what that step tells users to do.
+UPGRADE_STEPS: dict[str, list[Edit]] = {
+    "Add `--no-fail-fast`": [
+        Edit("tests/system/recipes.md", "--label /orders 7 8", "--label /orders --no-fail-fast 7 8"),
+        Edit("tests/system/recipes.md", "zhit client --pool calc 'rate", "zhit client --pool calc --no-fail-fast 'rate"),
+        Edit("tests/system/recipes.md", "zhit client --pool loop 'x=42", "zhit client --pool loop --no-fail-fast 'x=42"),
+    ],
+    "The message about them now names the opposite flag": [
+        Edit("docs/programs.md", "2 failed (--fail-fast)", "2 failed; to continue after a failure, pass --no-fail-fast"),
+    ],
+}
 
 # The tests of 0.17.0 start their listeners with a spelling that its manual doesn't show. These edits change no result.
 FIXTURE_EDITS = [

@@ -58,7 +58,7 @@ fn totals_outlive_the_broker() {
         2,
         &["--", "sh", "-c", "read text; echo \"$text\"; test \"$text\" != no"],
     );
-    host.client(&["yes", "no", "yes"]).run().code(1);
+    host.client(&["--no-fail-fast", "yes", "no", "yes"]).run().code(1);
     let work = work_after(&host, 1);
     assert_eq!((work.requests, work.failed), (3, 1));
     assert_eq!((work.bytes_in, work.bytes_out), (8, 11));

@@ -183,7 +183,10 @@ fn a_deadline_ends_the_handler_and_gives_exit_code_124() {
 #[test(wide("real time"))]
 fn each_request_has_its_own_deadline() {
     let host = Host::with_script(1, &[], "[ $ZHIT_SEQ != 2 ] || exec sleep 100; cat");
-    let ended = host.client(&["--timeout", AMPLE, "a", "b", "c"]).run().code(124);
+    let ended = host
+        .client(&["--no-fail-fast", "--timeout", AMPLE, "a", "b", "c"])
+        .run()
+        .code(124);
     ended.wrote("a\nc\n").says("request 2");
     host.stop();
 }
