@@ -39,9 +39,14 @@ class Edit:
 UPGRADE_STEPS: dict[str, list[Edit]] = {
     "Add `--no-fail-fast`": [
         Edit("tests/system/recipes.md", "--label /orders 7 8", "--label /orders --no-fail-fast 7 8"),
+        Edit("tests/system/recipes.md", "--pool slow --timeout 2s", "--pool slow --no-fail-fast --timeout 2s"),
         Edit("tests/system/recipes.md", "zhit client --pool calc 'rate", "zhit client --pool calc --no-fail-fast 'rate"),
         Edit("tests/system/recipes.md", "zhit client --pool loop 'x=42", "zhit client --pool loop --no-fail-fast 'x=42"),
     ],
+    "Use the new recipe, or `--no-fail-on-stderr`": [
+        Edit("tests/system/recipes.md", "zhit worker --pool draw ", "zhit worker --pool draw --no-fail-on-stderr "),
+    ],
+    "Pass 5 or 6 first": [Edit("tests/libraries/dotnet/Basics.cs", 'new Zhit.Busy("another', 'new Zhit.Busy(5, "another')],
     "The message about them now names the opposite flag": [
         Edit("docs/programs.md", "2 failed (--fail-fast)", "2 failed; to continue after a failure, pass --no-fail-fast"),
     ],

@@ -47,7 +47,7 @@ fn record(host: &Host, records: &PathBuf, requests: &[&str], code: i32) -> Strin
 #[test(wide("CPU time"))]
 fn a_replayed_hit_is_compared_with_its_record() {
     let (host, records) = host("--record");
-    let same = record(&host, &records, &["b3000000", "f", "b5"], 1);
+    let same = record(&host, &records, &["b3000000", "f", "b5", "--no-fail-fast"], 1);
     let mode = |path: &str| fs::metadata(path).expect("a file").permissions().mode() & 0o777;
     assert_eq!(mode(&same), 0o600);
     let replayed = host.client(&["--pool", "web", "--replay", &same]).run().code(0);
