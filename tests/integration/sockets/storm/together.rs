@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use support::cluster::Cluster;
 use support::host::NEVER;
+use zhit_core::protocol::message::ServerState;
 
 use super::caller::Record;
 use super::crowd::{Crowd, Progress};
@@ -71,7 +72,14 @@ fn start(times: &[&str]) -> (Processes, Addresses) {
     let layout = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
     let guest = format!("access: {{web: {{key: {}, pools: [c, python]}}}}\n", key.trim_end());
     fs::write(&cluster.layout, layout + &guest).expect("cannot write the layout");
-    Processes::start_on(cluster, &Server::all(), SLOTS, &flags)
+    let (all, addresses) = Processes::start_on(cluster, &Server::all(), SLOTS, &flags);
+    // The first drain is rightly refused while the other hosts are still loading their templates.
+    for host in &all.hosts {
+        host.wait_for("the templates", |pong| {
+            pong.workers.iter().all(|worker| worker.server == ServerState::Working)
+        });
+    }
+    (all, addresses)
 }
 
 /// Runs the callers, the faults and the operator. If `is_calm`, no fault may cost a Hit and no command may fail.
