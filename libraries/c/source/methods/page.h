@@ -171,7 +171,7 @@ static inline int zhitm_release_(zhit_call *call) {
 }
 
 static inline void zhitm_do_request_(zhit_call *call) {
-    if (!zhitm_read_keys_(call) || !zhitm_release_(call) || !zhitm_read_buffers_(call)) {
+    if (!zhitm_read_keys_(call) || !zhitm_check_keys_(call) || !zhitm_release_(call) || !zhitm_read_buffers_(call)) {
         return;
     }
     if (call->request[ZHITM_KEY_PICKLE_]) {
