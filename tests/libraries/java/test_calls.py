@@ -74,7 +74,7 @@ ASKING = [
     ('{"method":"size"}\n', False),
     ('{"method":"size","args":[{"$":"stream","v":0}],"ask_exit":true}\nabc', True),
     ('{"method":"size","args":[{"$":"stream","v":0}]}\nabc', False),
-    ("no JSON\n", False),
+    ('{"do":"unknown","ask_exit":true}\n', False),  # It is not a call.
     ('{"method":"earlier","last":true,"ask_exit":true}\n', False),
 ]
 

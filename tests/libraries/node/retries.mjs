@@ -35,7 +35,9 @@ for (const source of [{ [Symbol.iterator]: generate }, new Blob([LIST])]) {
 
 // Nothing is lost if a source was empty, or if its request never began.
 const empty = Readable.from([]);
-assert.deepEqual(Object.keys(await ask(address, empty)), Object.keys(await ask(address, empty)));
+const unreadable = { code: 65 }; // The server has received an empty request.
+await assert.rejects(ask(address, empty), unreadable);
+await assert.rejects(ask(address, empty), unreadable);
 const unread = generate();
 await assert.rejects(ask("missing.sock", unread), { code: "ENOENT" });
 assert.ok((await ask(address, unread)).value);
