@@ -55,7 +55,6 @@ pub(super) fn options(
         doubts.extend(layout::sample_keys(layout));
         doubts.extend(layout::odd_modes(layout));
         doubts.extend(layout::odd_programs(layout));
-        doubts.extend(layout::unsafely_reused(layout));
         Ok(doubts)
     };
     let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file, "correct the path")?, check)?;

@@ -143,6 +143,11 @@ pub fn check_workers_start(layout: &Layout) -> Result<(), InvalidValue> {
             let keys = path(["pools", name, "allow_write", &index.to_string()]);
             return Err((keys, format!("pools.{name}.allow_write: {cause}")));
         }
+        let program = &pool.settings.program;
+        if let Some(cause) = unsafe_reuse(&pool.handler, program) {
+            let key = if program.reset.is_some() { "reset" } else { "reuse" };
+            return Err((path(["pools", name, key]), format!("pools.{name}: {cause}")));
+        }
     }
     Ok(())
 }
@@ -172,16 +177,6 @@ pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     layout.pools.iter().flat_map(|(name, pool)| {
         let doubts = reuse_doubts(&pool.handler, pool.has_overruled_reuse).into_iter();
         doubts.map(move |(key, warning)| (path(["pools", name, key]), format!("pools.{name}: {warning}")))
-    })
-}
-
-/// Finds pools whose workers [refuse to reuse](unsafe_reuse) the program, unless their flags permit it.
-pub fn unsafely_reused(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
-    layout.pools.iter().filter_map(|(name, pool)| {
-        let program = &pool.settings.program;
-        let cause = unsafe_reuse(&pool.handler, program)?;
-        let key = if program.reset.is_some() { "reset" } else { "reuse" };
-        Some((path(["pools", name, key]), format!("pools.{name}: {cause}")))
     })
 }
 

@@ -176,7 +176,7 @@ fn workers_refuse_unsafe_reuse_although_its_layout_opens() {
         let file = write_layout(&host, &format!("handler: [cat], {keys}"));
         host.zhit(&["check", &file])
             .run()
-            .code(0)
+            .code(2)
             .says("layout.yaml:3:")
             .says(fix);
         for command in [&["worker"][..], &["serve", "--pool", "default", "--listen", "app.sock"]] {
