@@ -1,4 +1,4 @@
-//! What the `--call` commands of a shared Hit have done to the server's instance, and what that means for the end of
+//! The effect of a shared Hit's `--call` commands on the server's instance, and its consequence for the end of
 //! the Hit (rule H7).
 //!
 //! Only a client reads the replies, so each reports to the slot when it leaves. The slot adds up the reports, and
@@ -37,7 +37,7 @@ wire_enum! {
     } or Unknown
 }
 
-/// What to do about the instance once a script has succeeded.
+/// The way to end the instance once a script has succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InstanceEnd {
     /// Ending the Hit loses nothing.
@@ -87,7 +87,7 @@ impl Calls {
         matches!(self.instance, Instance::Unknown | Instance::ContextManager)
     }
 
-    /// What the holder does after its command has exited with 0.
+    /// The holder's next step after its command has exited with 0.
     pub const fn end(self) -> InstanceEnd {
         match self.instance {
             Instance::Plain | Instance::ContextManager if !self.has_failed => InstanceEnd::Close,

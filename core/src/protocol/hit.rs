@@ -83,7 +83,7 @@ pub struct Opened {
     /// The Hit's program ends with it, and the slot will report a [`ProgramExit`] (rule H6).
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub reports_exit: bool,
-    /// What the calls of earlier clients have done (rule H7). `None` if the slot serves no methods.
+    /// The outcome of earlier clients' calls (rule H7). `None` if the slot serves no methods.
     #[cbor(n(16), default)]
     pub calls: Option<Calls>,
 }
@@ -189,7 +189,7 @@ pub struct Occupied {
     /// The attach number of the client that uses the Hit.
     #[n(1)]
     pub current: Attach,
-    /// What `calls` in OPENED would be if that client vanished now.
+    /// The value of `calls` in OPENED if that client vanished now.
     #[cbor(n(2), default)]
     pub calls: Option<Calls>,
 }

@@ -33,9 +33,9 @@ pub(super) struct Exchange {
     pub(super) stopped: u64,
     /// The request after whose failure no other runs (rule S6).
     failed: Option<u64>,
-    /// What the calls of earlier clients have done, according to the slot (rule H7).
+    /// The outcome of earlier clients' calls, according to the slot (rule H7).
     earlier_calls: Option<Calls>,
-    /// What this client's call has done.
+    /// The outcome of this client's call.
     pub(super) call_report: Option<Calls>,
 }
 
@@ -112,7 +112,7 @@ impl Session {
         self.exchange.left.take().map(|left| (left, self.exchange.first_seq))
     }
 
-    /// What the calls of the Hit's earlier clients have done (rule H7). While one of them still has the Hit, it counts
+    /// The outcome of the calls of the Hit's earlier clients (rule H7). While one of them still has the Hit, it counts
     /// as failed. `None` until the slot has answered, or if it serves no methods.
     pub const fn earlier_calls(&self) -> Option<Calls> {
         self.exchange.earlier_calls
