@@ -31,6 +31,7 @@ const RAISED: u8 = b'R';
 const KEY: u8 = b'K';
 const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
+const GRANTED: u8 = b'G';
 /// `X`: the Hit is over.
 pub const OVER: u8 = b'X';
 /// The type of a frame that appears only in files (`recording.rs`). It marks where part of the body is missing.
@@ -338,6 +339,11 @@ pub fn options_of_hit(slot: SlotId, label: &str) -> Bytes {
 /// Encodes a `W` frame with a waiting time.
 pub fn waited(milliseconds: u64) -> Bytes {
     frame(WAITED, &milliseconds.to_be_bytes(), "")
+}
+
+/// Encodes a `G` frame, which tells a client that its Hit has a slot.
+pub fn granted() -> Bytes {
+    frame(GRANTED, &[], "")
 }
 
 /// Encodes an `N` frame with a label.

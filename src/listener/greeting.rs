@@ -14,6 +14,7 @@ use zhit_core::session::HitName;
 use zhit_core::text;
 use zhit_core::text::quoted;
 
+use super::announcement::Announcement;
 use crate::layout::{Kind as _, Name, Span, SpanOrZero};
 use crate::sockets::stops;
 
@@ -48,6 +49,7 @@ pub(super) struct Options {
     pub(super) ttl: Option<Duration>,
     /// Continue this Hit.
     pub(super) hit: Option<Box<HitName>>,
+    pub(super) announcement: Announcement,
 }
 
 impl Options {
@@ -76,9 +78,11 @@ impl Options {
                 "trace" => {
                     options.trace = TraceId::parse(value.trim()).ok_or_else(|| invalid("write 32 hex digits"))?;
                 }
+                "announce" if value.trim() == "1" => options.announcement = Announcement::Due,
+                "announce" => return Err(invalid("write announce=1")),
                 _ => {
                     return Err(invalid(
-                        "the options are pool, wait, timeout, label, trace, ttl and hit",
+                        "the options are pool, wait, timeout, label, trace, ttl, hit and announce",
                     ));
                 }
             }
@@ -252,9 +256,10 @@ mod tests {
             ("wait=5", "5s"),
             (
                 "timout=5s",
-                "the options are pool, wait, timeout, label, trace, ttl and hit",
+                "the options are pool, wait, timeout, label, trace, ttl, hit and announce",
             ),
             ("trace=abc", "write 32 hex digits"),
+            ("announce=yes", "write announce=1"),
         ] {
             let why = Options::read(text).unwrap_err();
             assert!(why.contains(expected) && why.contains(text), "{why}");

@@ -14,6 +14,7 @@ use zhit_core::session::{Config, HitName, Leave};
 use zhit_core::text::human::count;
 use zhit_core::text::one_line;
 
+use super::announcement::Announcement;
 use super::backlogs::WaitingCaller;
 use super::counts::log_failure;
 use super::greeting::{Greeted, Greeting, Options};
@@ -81,7 +82,7 @@ pub(super) enum Admission {
     Gone,
     Refused(Over),
     /// The client starts a Hit with these options, or continues the Hit with this key.
-    Begins(Box<Config>, Option<HitKey>),
+    Begins(Box<Config>, Option<HitKey>, Announcement),
 }
 
 impl Newcomer {
@@ -250,12 +251,13 @@ impl Newcomer {
             )
         } else {
             requested.wait = (until < now + Duration::MAX).then(|| until.since(now).max(WAIT_MIN));
+            let announcement = requested.announcement;
             return match self.config(now, requested, shared) {
                 Ok(config) => {
                     if is_counted {
                         self.guest.stop_counting();
                     }
-                    Admission::Begins(config, wanted)
+                    Admission::Begins(config, wanted, announcement)
                 }
                 Err((exit, why)) => self.refuse(now, Over::new(exit, why)),
             };

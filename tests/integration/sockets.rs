@@ -1,6 +1,7 @@
 //! Plain sockets (docs/sockets.md): client and server are ordinary programs, and each connection is a Hit.
 
 mod abandoned_requests;
+mod announcements;
 mod broadcasts;
 mod c_client;
 mod codes;

@@ -123,6 +123,8 @@ static inline void zhit_take_options_(zhit_hit *hit) {
             hit->slot_name = line + 5;
         } else if (strncmp(line, "label=", 6) == 0) {
             zhit_take_label_(hit, line + 6);
+        } else if (strcmp(line, "announce=1") == 0) {
+            hit->must_announce = 1;
         } else if (strncmp(line, "broadcast=", 10) == 0) {
             hit->is_broadcast = 1;
             hit->server.open = NULL;

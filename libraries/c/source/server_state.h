@@ -13,6 +13,7 @@ struct zhit_hit {
     int is_output_closed; /* the other end reads no more */
     int is_input_closed;  /* the other end sends no more */
     int is_greeted;       /* the first frame has been read */
+    int must_announce;    /* the client waits for a G frame before its first request */
     int is_idle;          /* waiting for a request, so a shutdown may end the Hit */
 
     /* The thread. */

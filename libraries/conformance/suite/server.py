@@ -41,8 +41,8 @@ class Server(Connection):
 
     @staticmethod
     def _checked(frame: Frame) -> Frame:
-        if frame.kind not in "DEFMPRX":
-            raise Mismatch(f"{frame}, but servers send only D, E, F, M, P, R and X")
+        if frame.kind not in "DEFGMPRX":
+            raise Mismatch(f"{frame}, but servers send only D, E, F, G, M, P, R and X")
         if frame.kind in "FPX" and frame.data.decode(errors="ignore").encode() != frame.data:
             raise Mismatch(f"{frame}, whose text is not UTF-8")
         return frame
@@ -98,6 +98,9 @@ class ServerPlayer(Player):
             self._expect_counters(int(rest[0]), int(rest[1]), may_wait=rest[2:] == ["eventually"])
         elif words == ["receive", "end"]:
             self.connection().end()
+        elif words == ["receive", "announcement"]:
+            if (frame := self.connection().until("EFGX")) != Frame("G", (), b""):
+                raise Mismatch(str(frame))
         elif verb == "receive" and rest[0] in ("reply", "failure", "progress"):
             self._receive(*rest)
         else:

@@ -112,8 +112,7 @@ class _Server:
         thread.owner = _process
         with contextlib.suppress(ConnectionError):
             if not self.is_private or admit(connection.socket):
-                options = read_options(connection.socket)
-                connection.slot, connection.label = options.get("slot", connection.slot), options.get("label", "")
+                connection.take_options(read_options(connection.socket))
                 self._dispatch(connection)
                 return
         self._close(connection)
