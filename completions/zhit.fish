@@ -343,7 +343,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Sho
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-fail-on-stderr -d 'Let a request succeed even if the program writes to stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reuse -d 'Keep the program, and its state, for later Hits'
@@ -389,7 +389,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How lo
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a guest\'s machine: adopt the layout\'s hosts, guests and key without SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

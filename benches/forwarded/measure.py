@@ -70,7 +70,7 @@ def remote_turns(plan: Plan, site: Servers, program: Path, server: Path) -> Turn
             if subject == HAPROXY:
                 start_haproxy(site, port, server, f"ssl crt {pem} ca-file {pem} verify required" if has_tls else "")
             else:
-                tls = ("--tls-cert", pem, "--tls-key", pem, "--tls-clients", pem) if has_tls else ()
+                tls = ("--tls-cert", pem, "--tls-key", pem, "--tls-clients", pem) if has_tls else ("--insecure",)
                 site.start(plan.program, "serve", "--listen", f"{LOOPBACK}:{port}", "--slots", 4, *WAIT, *tls, "--", program, at=port)
             turns[row, subject] = partial(site.median, client, port, int(CALLS * plan.scale), SMALL_BYTES, *([pem] if has_tls else []))
     return turns

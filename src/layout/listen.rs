@@ -23,7 +23,7 @@ pub struct Listen {
     pub group: Option<String>,
     /// The certificate, its key, and the CA of the clients.
     pub tls: Option<[PathBuf; 3]>,
-    /// Whether other machines may connect without TLS.
+    /// Whether a TCP port may do without TLS.
     pub insecure: bool,
     /// The socket's protocol.
     pub framing: Option<SocketFraming>,
@@ -62,6 +62,21 @@ impl Listen {
         }
         self.tls = self.tls.map(|files| files.map(|file| dir.join(file)));
         self
+    }
+
+    /// Checks that a TCP port has TLS, or that the user has chosen to do without it. Loopback is no exception, because
+    /// every local user can connect there. A layout with such a listener is still valid, since flags can complete it.
+    ///
+    /// # Errors
+    /// Why a listener with these settings refuses to start.
+    pub fn check_protection(&self) -> Result<(), String> {
+        match &self.address {
+            Some(ServerAddress::Tcp(address)) if self.tls.is_none() && !self.insecure => Err(format!(
+                "cannot listen on {address}: without TLS, anyone who can connect could send requests, including every user of this \
+                 machine; add --tls-cert, --tls-key and --tls-clients, or allow that with --insecure (insecure: true under listen)"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Uses the framing of the pool's server as the socket's default.

@@ -8,7 +8,7 @@ use zhit_core::permissions::{Access, Principal};
 use zhit_core::protocol::{SocketFraming, Timing};
 use zhit_core::session::Config;
 
-use crate::layout::{PlaceInCluster, ServerAddress};
+use crate::layout::{Listen, PlaceInCluster, ServerAddress};
 use crate::net::OtherBrokers;
 
 /// The files that a listener needs for TLS, in PEM form.
@@ -52,7 +52,7 @@ pub struct ListenOptions {
     pub address: ServerAddress,
     /// The certificates for TCP clients, or `None` if they connect without encryption.
     pub tls: Option<TlsFiles>,
-    /// Whether other machines may connect without encryption.
+    /// Whether a TCP port may do without TLS.
     pub insecure: bool,
     /// The TCP clients and their permissions. `None` admits anyone with a valid certificate.
     pub guests: Option<Vec<Principal>>,
@@ -84,4 +84,28 @@ pub struct ListenOptions {
     pub clients_max: usize,
     /// Addresses of the brokers of other hosts, by host.
     pub others: OtherBrokers,
+}
+
+impl ListenOptions {
+    /// The options as layout keys, which is the form in which `zhit check` examines them.
+    pub(super) fn keys(&self) -> Listen {
+        Listen {
+            address: Some(self.address.clone()),
+            mode: Some(self.mode),
+            group: self.group.clone(),
+            tls: self
+                .tls
+                .clone()
+                .map(|files| [files.certificate, files.key, files.clients]),
+            insecure: self.insecure,
+            framing: Some(self.framing),
+            server_speaks_first: self.hit.server_speaks_first,
+            wait: self.hit.wait,
+            timeout: self.hit.timeout,
+            ttl: Some(self.hit.ttl),
+            idle: self.idle,
+            limit: self.limit,
+            max_waiting: self.max_waiting,
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! The socket to which the clients of a listener connect, and who may reach it.
 
 use std::mem;
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 
 use tracing::warn;
@@ -20,6 +21,7 @@ const OTHERS_MAY_CONNECT: u32 = 0o002;
 
 /// Creates the socket of a listener, or uses one that another process has passed to this one.
 pub(super) fn open_socket(options: &ListenOptions, mut inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
+    options.keys().check_protection()?;
     let check_address = |path, port| {
         if Listening::has_moved(&inherited, path, port) {
             let address = &options.address;
@@ -46,34 +48,28 @@ pub(super) fn open_socket(options: &ListenOptions, mut inherited: Vec<InheritedS
                 .metadata()
                 .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
             {
-                warn!(
-                    "the inherited socket {} lets every user connect, and --mode does not change it; set SocketMode= in its unit",
+                return Err(format!(
+                    "cannot use the inherited socket {}: it lets every user connect, and --mode does not change it; set \
+                     SocketMode=0660 in its unit and restart that, or allow every user with --mode 666",
                     path.display()
-                );
+                )
+                .into());
             }
             return Ok(socket);
         }
         ServerAddress::Tcp(address) => own_address(address)?,
     };
     check_address(None, address.port())?;
-    if options.tls.is_some() || options.insecure {
-        return Ok(Listening::on_port(address, inherited)?);
-    }
-    let advice = "add --tls-cert, --tls-key and --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
-    let danger = "other machines could connect without a key, and read everything";
-    if !address.ip().is_loopback() {
-        return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
-    }
     let socket = Listening::on_port(address, inherited)?;
     // An inherited socket's address can differ from the one on the command line.
     let real = socket.port().unwrap_or(address);
-    if !real.ip().to_canonical().is_loopback() {
+    let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+    if is_loopback(address) && !is_loopback(real) {
         return Err(format!(
-            "cannot use the inherited socket: it listens on {real}, so {danger}; write ListenStream={address} in its unit and restart \
-             that, or {advice}"
+            "cannot use the inherited socket: it listens on {real}, so other machines could connect; write ListenStream={address} in \
+             its unit and restart that, or listen on {real}"
         )
         .into());
     }
-    warn!("every user of this machine may connect to {real}");
     Ok(socket)
 }

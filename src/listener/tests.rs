@@ -169,18 +169,18 @@ fn idle_hits_do_not_slow_down_a_request() {
 
 /// The sockets do not listen, so no other machine can connect during this test.
 #[test]
-fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
+fn a_loopback_address_never_accepts_an_inherited_socket_that_listens_elsewhere() {
     use std::net::{Ipv4Addr, SocketAddr};
 
     use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 
-    let open = |real: Ipv4Addr, name: &str, insecure: bool| {
+    let open = |named: Ipv4Addr, real: Ipv4Addr, name: &str| {
         let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         bind(&socket, &SocketAddr::from((real, 0))).unwrap();
         let port = SocketAddr::try_from(getsockname(&socket).unwrap()).unwrap().port();
         let options = ListenOptions {
-            address: ServerAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()),
-            insecure,
+            address: ServerAddress::Tcp(SocketAddr::from((named, port)).into()),
+            insecure: true,
             ..options(PathBuf::new())
         };
         let name = name.to_owned();
@@ -188,11 +188,41 @@ fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
     };
     // The names from systemd, and from the previous process after SIGHUP.
     for name in ["shop.socket", "zhit-inherited"] {
-        let refusal = format!("{:?}", open(Ipv4Addr::UNSPECIFIED, name, false).unwrap_err());
+        let refusal = format!(
+            "{:?}",
+            open(Ipv4Addr::LOCALHOST, Ipv4Addr::UNSPECIFIED, name).unwrap_err()
+        );
         assert!(refusal.contains("it listens on 0.0.0.0:"), "{refusal}");
-        open(Ipv4Addr::UNSPECIFIED, name, true).unwrap();
-        open(Ipv4Addr::LOCALHOST, name, false).unwrap();
+        open(Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED, name).unwrap();
+        open(Ipv4Addr::LOCALHOST, Ipv4Addr::LOCALHOST, name).unwrap();
     }
+}
+
+#[test]
+fn an_inherited_socket_that_every_user_can_open_needs_a_mode_that_allows_it() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("app.sock");
+    let held = std::os::unix::net::UnixListener::bind(&path).unwrap();
+    let open = |real: u32, mode: u32| {
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(real)).unwrap();
+        let inherited = InheritedSocket {
+            name: "shop.socket".to_owned(),
+            socket: held.try_clone().unwrap().into(),
+        };
+        let options = ListenOptions {
+            mode,
+            ..options(path.clone())
+        };
+        open_socket(&options, vec![inherited])
+    };
+    for mode in [0o600, 0o660] {
+        let refusal = format!("{:?}", open(0o666, mode).unwrap_err());
+        assert!(refusal.contains("SocketMode=0660"), "{refusal}");
+    }
+    open(0o666, 0o666).unwrap();
+    open(0o660, 0o600).unwrap();
 }
 
 /// A client that calls itself `web2`, and has the certificate of `web1`.

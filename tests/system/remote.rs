@@ -151,7 +151,7 @@ fn dead() -> (OwnedFd, String) {
 
 fn client_finds_a_listener_that_works(program: &str, source: &str) {
     let mut remote = Remote::new(server());
-    let plain = format!("tcp://127.0.0.1:{}", remote.listen(&[]));
+    let plain = format!("tcp://127.0.0.1:{}", remote.listen(&["--insecure"]));
     let working = remote.listen_as("host", &["--wait", "30s"]);
     let busy = remote.listen_as("host", &["--pool", "none", "--wait", "100ms"]);
     // mono does not check the host name if the CA is missing from its own trust store.
@@ -234,7 +234,7 @@ with Hit(sys.argv[2], ttl='1m', hit=sys.argv[3] or None) as hit: print(hit.ask(b
 
 fn callers_in_three_languages_share_a_session() {
     let mut remote = Remote::new(server());
-    let address = format!("tcp://127.0.0.1:{}", remote.listen(&[]));
+    let address = format!("tcp://127.0.0.1:{}", remote.listen(&["--insecure"]));
     let (mut session, mut thread) = (String::new(), None);
     for ((program, flag, script), request) in CALLERS.into_iter().zip(1..) {
         let words = [flag, script, &example("clients"), &address, &session];

@@ -460,7 +460,7 @@ fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
         host.start_worker(&["--builtin", "whoami", "--access-log", &log.to_string_lossy()]);
         host.install(listener);
         let address = addresses(&["listener"]).remove(0);
-        let mut listener = host.zhit(&["listen", &address]).start();
+        let mut listener = host.zhit(&["listen", &address, "--insecure"]).start();
         listener.wait_for_stderr("is a Hit");
         for _ in 0..5 {
             let mut caller = Client::connect_to(&address);

@@ -60,10 +60,10 @@ pub(in crate::cli) struct ListenerArgs {
     /// With a layout, the name in a certificate must match an entry under `access`.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
     tls_clients: Option<PathBuf>,
-    /// Let other machines connect without TLS
+    /// Listen on TCP without TLS
     ///
-    /// Anyone who can connect can send requests and read replies. Use this only if something else protects the
-    /// connections, such as a VPN or stunnel.
+    /// Anyone who can connect can send requests and read replies. On 127.0.0.1, that is every user of this machine. Use
+    /// this only if something else protects the port, such as a VPN or a firewall.
     #[arg(hide_short_help = true, long, conflicts_with = "tls_cert", help_heading = TCP)]
     insecure: bool,
 }

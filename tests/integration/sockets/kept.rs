@@ -108,7 +108,7 @@ impl<S: Read + Write> Caller<S> {
 
 #[test]
 fn each_hit_on_a_kept_connection_starts_afresh_and_frees_its_slot() {
-    let site = Site::new(host_with_one_slot(), &[]);
+    let site = Site::new(host_with_one_slot(), &["--insecure"]);
     let (mut caller, answer) = Caller::wish(site.dial());
     let Ok(SocketAddr::V4(dialled)) = site.address.parse() else {
         panic!("{} is no IPv4 address", site.address);
@@ -131,7 +131,7 @@ fn each_hit_on_a_kept_connection_starts_afresh_and_frees_its_slot() {
 #[test]
 fn a_request_that_is_sent_before_the_listener_has_answered_never_runs() {
     let host = Host::with_script(1, &[], "cat >>$ROOM/ledger; cat $ROOM/ledger");
-    let site = Site::new(host, &[]);
+    let site = Site::new(host, &["--insecure"]);
     let mut caller = Caller::idle(site.dial());
     let hasty = [b"A\0\0\0\x08", TOKEN, b"E\0\0\0\x05hasty"].concat();
     caller.0.write_all(&hasty).expect("the listener reads");
@@ -145,7 +145,7 @@ fn idle_connections_give_way_to_new_ones() {
     let host = host_with_one_slot();
     let address = addresses(&["listener"]).remove(0);
     // This limit leaves room for one client.
-    let script = format!("ulimit -n 67; exec zhit listen {address}");
+    let script = format!("ulimit -n 67; exec zhit listen {address} --insecure");
     let mut listener = host.run_program("sh", &["-c", &script]).start();
     listener.wait_for_stderr("is a Hit");
     let site = Site {
@@ -163,7 +163,7 @@ fn idle_connections_give_way_to_new_ones() {
 
 #[test]
 fn a_listener_that_exits_closes_idle_connections_and_lets_running_hits_end() {
-    let mut site = Site::new(host_with_one_slot(), &[]);
+    let mut site = Site::new(host_with_one_slot(), &["--insecure"]);
     let mut idle = Caller::idle(site.dial());
     let (mut running, _) = Caller::wish(site.dial());
     running.ask(b"t");

@@ -144,7 +144,7 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     ]);
     host.wait_for_slots(1);
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.zhit(&["listen", &address]).start();
+    let mut listener = host.zhit(&["listen", &address, "--insecure"]).start();
     listener.wait_for_stderr("is a Hit");
     // Three routes: the first caller gets a lease, the second takes an offer, and the listener relays the third.
     for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1h")] {
@@ -230,7 +230,7 @@ fn each_request_reports_its_progress_even_if_it_is_unchanged() {
 fn the_last_caller_ends_its_session_even_if_it_disconnects_immediately() {
     let site = SocketHost::new(1, &[], &[]);
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = site.host.zhit(&["listen", &address]).start();
+    let mut listener = site.host.zhit(&["listen", &address, "--insecure"]).start();
     listener.wait_for_stderr("is a Hit");
     for is_tcp in [false, true].repeat(5) {
         let connect = || {

@@ -13,7 +13,9 @@ use support::site::{Client, Reply, server, text};
 fn site(slots: u32, options: &[&str]) -> (Host, Process, String) {
     let host = Host::serving(slots, &["--server", "--", server()]);
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.zhit(&[&["listen", &address], options].concat()).start();
+    let mut listener = host
+        .zhit(&[&["listen", &address, "--insecure"], options].concat())
+        .start();
     listener.wait_for_stderr("is a Hit");
     (host, listener, address)
 }
@@ -55,10 +57,13 @@ fn a_tcp_client_that_closes_its_connection_gives_up() {
 }
 
 #[test]
-fn only_local_programs_may_connect_without_encryption() {
+fn a_port_needs_tls_or_insecure_even_on_loopback() {
     let host = Host::new();
     let listen = |words: &[&str]| host.zhit(&[&["listen"], words].concat()).run().code(2);
     listen(&["0.0.0.0:7501"]).says("--tls-cert");
+    listen(&["127.0.0.1:7501", "--", "true"]).says("--insecure");
+    let serve = ["serve", "--listen", "127.0.0.1:7501", "--per-request", "--", "cat"];
+    host.zhit(&serve).run().code(2).says("--insecure");
     listen(&["192.0.2.1:7501", "--insecure"]).says("does not have that address");
     listen(&["./a:1", "--insecure"]).says("path of a Unix socket");
     listen(&["127.0.0.1:7501", "--mode", "660"]).says("TCP port");
@@ -88,7 +93,7 @@ fn a_listener_exits_promptly_after_it_has_continued_a_session() {
 fn continue_session_elsewhere() -> Ended {
     let (host, listener, address) = site(2, &["--wait", "5s"]);
     let other = addresses(&["other"]).remove(0);
-    let mut second = host.zhit(&["listen", &other]).start();
+    let mut second = host.zhit(&["listen", &other, "--insecure"]).start();
     second.wait_for_stderr("is a Hit");
     let begin = |address: &str, options: &str| {
         let mut client = Client::connect_to(address);
@@ -131,7 +136,9 @@ fn continue_session_elsewhere() -> Ended {
 fn a_raw_client_gets_an_error_if_its_listener_dies() {
     let host = Host::with_script(1, &[], "echo part; cat");
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.zhit(&["listen", &address, "--framing", "raw"]).start();
+    let mut listener = host
+        .zhit(&["listen", &address, "--insecure", "--framing", "raw"])
+        .start();
     listener.wait_for_stderr("is a Hit");
     let mut client = TcpStream::connect(&address).expect("the listener");
     client.write_all(b"x").expect("the listener reads");
@@ -145,7 +152,7 @@ fn a_raw_client_gets_an_error_if_its_listener_dies() {
 fn clients_wait_if_the_listener_has_too_few_descriptors() {
     let host = Host::serving(2, &["--builtin", "whoami"]);
     let address = addresses(&["listener"]).remove(0);
-    let script = format!("ulimit -n 128; exec zhit listen {address}");
+    let script = format!("ulimit -n 128; exec zhit listen {address} --insecure");
     let mut listener = host.run_program("sh", &["-c", &script]).start();
     listener.wait_for_stderr("is a Hit");
     let clients: Vec<_> = (0..100).map(|_| Client::connect_to(&address)).collect();

@@ -242,8 +242,11 @@ class Site:
         return process
 
     def listener(self, *arguments: Word, address: str = "page.sock") -> str:
-        """Starts `zhit listen`, and returns the address for clients. Its process is `processes[-1]`."""
-        address = address if ":" in address else str(self.folder / address)
+        """Starts `zhit listen`, and returns the address for clients. Its process is `processes[-1]`. A port without TLS is insecure."""
+        if ":" not in address:
+            address = str(self.folder / address)
+        elif not any(str(word).startswith("--tls-cert") for word in arguments):
+            arguments = ("--insecure", *arguments)
         (self.folder / "listener.log").touch()
         before = self.log("listener").count("is a Hit")
         self.start("zhit", "listen", address, *arguments, log="listener", env={"ZHIT_LOG": "info"})

@@ -171,7 +171,7 @@ impl Processes {
         let listeners = vec![
             listener(0, &addresses.sockets[0].display().to_string(), &[]),
             listener(1, &addresses.sockets[1].display().to_string(), &[]),
-            listener(2, &addresses.tcp, &[]),
+            listener(2, &addresses.tcp, &owned(&["--insecure"])),
             listener(3, &addresses.encrypted, &addresses.tls.listener_flags),
         ];
         let all = Self {
