@@ -15,7 +15,7 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance
 ///
 /// `german` runs the driver in a locale that writes 1.5 as 1,5, provided that the locale's sources are installed.
 const TABLE: &str = "
-    c::client           | client         | c                  |                                                               | cc
+    c::client           | client         | c                  | announce                                                      | cc
     c::server           | server         | c-server           |                                                               | cc
     c::methods          | methods-server | c-methods          |                                                               | cc german
     dotnet::client      | client         | dotnet             | tls progress cancel keep                                      | dotnet openssl

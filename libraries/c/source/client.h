@@ -10,6 +10,7 @@ typedef struct zhit_call_ {
     const char *payload; /* the rest of the current frame in the caller's memory */
     size_t payload_length;
     int is_last;         /* the current frame is the last one */
+    int awaits_slot;     /* `source` must not be called until G arrives */
     int has_sent;        /* the request may have run */
     int has_used_pieces; /* the user's functions were called, so the request cannot be repeated */
     int has_timed_out;   /* TCP gave up after ZHIT_DEAD_SECONDS_ */
@@ -120,14 +121,15 @@ static inline void zhit_end_request_(zhit_call_ *call) {
 static inline size_t zhit_await_bytes_(zhit_call_ *call, char *to, size_t size) {
     zhit_fd_ fd = call->client->fd;
     for (;;) {
-        ssize_t count = zhit_receive_some_(fd, to, size, zhit_is_sent_(call));
+        int only_reads = call->awaits_slot || zhit_is_sent_(call);
+        ssize_t count = zhit_receive_some_(fd, to, size, only_reads);
         if (count != ZHIT_WOULD_WAIT_) {
             if (count < 0 && zhit_last_error_() == ZHIT_TIMED_OUT_) {
                 call->has_timed_out = 1;
             }
             return count > 0 ? (size_t)count : 0;
         }
-        if (zhit_is_sent_(call)) {
+        if (only_reads) {
             zhit_wait_(fd, ZHIT_READABLE_, -1);
         } else if (!zhit_send_more_(call)) {
             if (call->failure) {
@@ -239,6 +241,8 @@ static inline int zhit_read_control_(zhit_call_ *call, char type, size_t length)
     }
     if (is_error) {
         call->length = length;
+    } else if (type == 'G') {
+        call->awaits_slot = 0;
     } else if (type == 'K') {
         if (length > ZHIT_OPTION_MAX_) {
             return zhit_abandon_(call, "invalid frame: the key has more than 256 bytes");
@@ -320,7 +324,9 @@ static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
         answer.code = (uint32_t)zhit_get_number_(call->body, 4);
     }
     if (type == 'X') {
-        answer.outcome = answer.code == 4 || answer.code == 5 ? ZHIT_BUSY : ZHIT_LOST;
+        int is_busy = answer.code == 4 || answer.code == 5;
+        answer.outcome = is_busy && !call->has_used_pieces ? ZHIT_BUSY : ZHIT_LOST; /* a retry would lack pieces */
+        answer.code = is_busy && call->has_used_pieces ? 6 : answer.code;
         answer.answered = zhit_get_number_(call->body + 4, 8);
         answer.may_have_run = zhit_get_number_(call->body + 12, 8);
     } else {
@@ -378,19 +384,26 @@ static inline zhit_answer zhit_ask_in_turn_(zhit_client *client, const zhit_piec
     if (!reply) {
         return zhit_not_sent_("cannot send the request: out of memory");
     }
-    for (;;) {
+    for (int may_announce = 1;;) {
         zhit_call_ call;
         memset(&call, 0, sizeof call);
         call.client = client;
         call.pieces = *pieces;
+        if (!shared->has_greeted) {
+            call.awaits_slot = may_announce && pieces->source;
+            zhit_send_options_(client, call.awaits_slot);
+        }
         zhit_answer answer = zhit_exchange_(&call);
         if (answer.outcome == ZHIT_ANSWERED || answer.outcome == ZHIT_FAILED) {
             free(reply->body); /* only now, because the last reply may contain this request */
             reply->body = call.body;
             return answer;
         }
-        int may_repeat = answer.outcome == ZHIT_BUSY && shared->answered == 0 && !call.has_used_pieces;
-        if (!may_repeat || !zhit_connect_next_(client, NULL)) {
+        /* Needed by: 0.17.0, which refuses the option `announce` with code 2. */
+        int is_refused = call.awaits_slot && answer.code == 2;
+        may_announce = !(is_refused && zhit_dial_(client, NULL));
+        int may_move = is_refused || (answer.outcome == ZHIT_BUSY && shared->answered == 0);
+        if (may_announce && !(may_move && zhit_connect_next_(client, NULL))) {
             zhit_end_hit_(client, &answer, call.body);
             return answer;
         }

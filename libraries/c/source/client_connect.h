@@ -1,12 +1,15 @@
 /* The client: its state, its options, and how it connects. */
 
 #define ZHIT_CLIENT_INPUT_ 16384 /* larger pieces of a reply bypass the buffer */
+#define ZHIT_ANNOUNCE_ "announce=1\n"
+#define ZHIT_BEFORE_OPTIONS_ (ZHIT_HEAD_ + sizeof ZHIT_ANNOUNCE_ - 1) /* room to complete the H frame */
 
 /** State shared by all threads and forked processes that use a client. Only the one that set `is_taken` may write. */
 typedef struct zhit_shared_ {
     long is_taken;         /* a request waits for its reply */
     int is_over;           /* the Hit takes no more requests */
-    size_t connections;    /* how many addresses have been tried */
+    int has_greeted;       /* the options have been sent on the current connection */
+    size_t connections;    /* how many have been made */
     uint64_t answered;     /* the number of the last request with a reply */
     uint64_t may_have_run; /* the number of the last request that may have run, if the Hit is over */
     char key[ZHIT_OPTION_MAX_ + 1];
@@ -28,8 +31,9 @@ struct zhit_client {
     zhit_shared_ *shared;
     char *addresses;    /* the untried addresses, each null-terminated */
     size_t untried;     /* their number */
+    char *address;      /* the last one that was tried, within `addresses`; or NULL */
     size_t connections; /* lags behind `shared` if another process has moved on to the next address */
-    char *options;      /* the H frame, or NULL */
+    char *options;      /* ZHIT_BEFORE_OPTIONS_ bytes, and then the user's options */
     size_t options_length;
     zhit_reply_ *replies;
     zhit_answer end; /* ZHIT_BUSY or ZHIT_LOST, as soon as this process knows it */
@@ -119,20 +123,32 @@ static inline int zhit_format_options_(char text[ZHIT_OPTIONS_SIZE_], const zhit
     return 1;
 }
 
-/** Keeps the H frame, which each connection begins with. Returns 0 on failure. */
+/** Keeps the options, which each connection begins with. Returns 0 on failure. */
 static inline int zhit_keep_options_(zhit_client *client, const char *options, zhit_error *error) {
     size_t length = strlen(options);
     if (length > ZHIT_CONTROL_MAX_) {
         return zhit_refuse_(error, EINVAL, "use", "the options", "they have more than 65536 bytes");
     }
-    client->options = (char *)malloc(ZHIT_HEAD_ + length + 1);
+    client->options = (char *)malloc(ZHIT_BEFORE_OPTIONS_ + length + 1);
     if (!client->options) {
         return zhit_refuse_(error, ENOMEM, "open", "a Hit", "out of memory");
     }
-    zhit_put_head_(client->options, 'H', length);
-    memcpy(client->options + ZHIT_HEAD_, options, length + 1);
-    client->options_length = ZHIT_HEAD_ + length;
+    memcpy(client->options + ZHIT_BEFORE_OPTIONS_, options, length + 1);
+    client->options_length = length;
     return 1;
+}
+
+/** Sends the H frame, if there are options. It waits for the first request, which decides whether to ask for G. */
+static inline void zhit_send_options_(zhit_client *client, int asks_for_slot) {
+    size_t added = asks_for_slot ? strlen(ZHIT_ANNOUNCE_) : 0;
+    size_t length = added + client->options_length;
+    char *frame = client->options + ZHIT_BEFORE_OPTIONS_ - added - ZHIT_HEAD_;
+    zhit_put_head_(frame, 'H', length);
+    memcpy(frame + ZHIT_HEAD_, ZHIT_ANNOUNCE_, added);
+    client->shared->has_greeted = 1;
+    if (length > 0 && !zhit_send_all_(client->fd, frame, ZHIT_HEAD_ + length)) {
+        zhit_shut_down_writing_(client->fd); /* the first request reads the reason */
+    }
 }
 
 /** Splits and checks the addresses. The path of an existing socket may contain commas. Returns 0 on failure. */
@@ -187,21 +203,12 @@ static inline char *zhit_pick_address_(const zhit_client *client) {
     }
 }
 
-/** Connects to one of the untried addresses, and sends the options. If none answers, it returns 0. */
-static inline int zhit_connect_next_(zhit_client *client, zhit_error *error) {
-    zhit_fd_ fd = ZHIT_NO_FD_;
-    while (fd == ZHIT_NO_FD_ && client->untried > 0) {
-        char cause[ZHIT_CAUSE_SIZE_];
-        char *address = zhit_pick_address_(client);
-        fd = zhit_open_socket_(address, 0, cause);
-        if (fd == ZHIT_NO_FD_) {
-            zhit_refuse_(error, errno, "connect to", address, cause);
-        }
-        memset(address, 0, strlen(address));
-        client->untried--;
-    }
+/** Replaces the connection with a new one to `client->address`. Returns 0 on failure. */
+static inline int zhit_dial_(zhit_client *client, zhit_error *error) {
+    char cause[ZHIT_CAUSE_SIZE_];
+    zhit_fd_ fd = zhit_open_socket_(client->address, 0, cause);
     if (fd == ZHIT_NO_FD_) {
-        return 0;
+        return zhit_refuse_(error, errno, "connect to", client->address, cause);
     }
     if (client->fd != ZHIT_NO_FD_) {
         zhit_shut_down_(client->fd);
@@ -212,10 +219,23 @@ static inline int zhit_connect_next_(zhit_client *client, zhit_error *error) {
     client->connections = ++client->shared->connections;
     client->shared->in_start = 0;
     client->shared->in_end = 0;
-    if (!zhit_send_all_(fd, client->options, client->options_length)) {
-        zhit_shut_down_writing_(fd); /* the first request reads the reason */
-    }
+    client->shared->has_greeted = 0;
     return 1;
+}
+
+/** Connects to one of the untried addresses. If none answers, it returns 0. */
+static inline int zhit_connect_next_(zhit_client *client, zhit_error *error) {
+    while (client->untried > 0) {
+        if (client->address) {
+            memset(client->address, 0, strlen(client->address));
+        }
+        client->address = zhit_pick_address_(client);
+        client->untried--;
+        if (zhit_dial_(client, error)) {
+            return 1;
+        }
+    }
+    return 0;
 }
 
 /** Opens a Hit with options as text, or NULL. */
@@ -229,7 +249,7 @@ static inline zhit_client *zhit_open_with_text_(const char *addresses, const cha
     }
     client->fd = ZHIT_NO_FD_;
     client->shared = shared;
-    if ((!options || zhit_keep_options_(client, options, error)) &&
+    if (zhit_keep_options_(client, options ? options : "", error) &&
         zhit_keep_addresses_(client, addresses ? addresses : "", error) && zhit_connect_next_(client, error)) {
         return client;
     }
@@ -244,7 +264,7 @@ static inline zhit_client *zhit_open(const char *addresses, const zhit_options *
     if (!zhit_format_options_(text, options, error)) {
         return NULL;
     }
-    return zhit_open_with_text_(addresses, *text ? text : NULL, error);
+    return zhit_open_with_text_(addresses, text, error);
 }
 
 static inline zhit_client *zhit_connect_with(const char *addresses, const zhit_options *options) {
@@ -266,6 +286,9 @@ static inline void zhit_close(zhit_client *client) {
     }
     if (client->fd != ZHIT_NO_FD_) {
         if (client->owner == zhit_process_()) {
+            if (!client->shared->has_greeted) {
+                zhit_send_options_(client, 0); /* they may end or renew a session */
+            }
             zhit_shut_down_(client->fd);
         }
         zhit_close_socket_(client->fd);

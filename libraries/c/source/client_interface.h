@@ -100,7 +100,7 @@ static inline zhit_answer zhit_ask(zhit_client *client, const void *request, siz
 
 /**
  * Like zhit_ask, for a request or reply that need not fit into memory. The pieces of the reply are only valid if the
- * outcome is ZHIT_ANSWERED. After the first call of `source`, a busy listener is not replaced by the next address.
+ * outcome is ZHIT_ANSWERED. `source` is not called until the Hit has its slot, so you can try again after ZHIT_BUSY.
  */
 static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pieces *pieces);
 

@@ -133,6 +133,24 @@ static void fail_in_source(void) {
     ask(second, "c");
 }
 
+static ssize_t give_one_byte(void *calls, void *bytes, size_t size) {
+    (void)size;
+    *(char *)bytes = 'n';
+    return ++*(int *)calls == 1;
+}
+
+static void retry_upload(void) {
+    int calls = 0;
+    zhit_pieces pieces = {.size = sizeof pieces, .context = &calls, .source = give_one_byte};
+    zhit_client *holder = open_hit();
+    assert(zhit_ask(holder, "n", 1).outcome == ZHIT_ANSWERED);
+    ZHIT_AUTO_CLOSE zhit_client *refused = open_with((zhit_options){.wait = "100ms"});
+    assert(zhit_ask_in_pieces(refused, &pieces).outcome == ZHIT_BUSY);
+    zhit_close(holder);
+    ZHIT_AUTO_CLOSE zhit_client *again = open_hit();
+    print(zhit_ask_in_pieces(again, &pieces));
+}
+
 static void reach_limit(void) {
     ZHIT_AUTO_CLOSE zhit_client *client = open_hit();
     ask(client, "g1000000");
@@ -185,6 +203,7 @@ int main(int word_count, char **words) {
         {"reopen-after-fork", reopen_after_fork},
         {"stop-in-child", stop_in_child},
         {"fail-in-source", fail_in_source},
+        {"retry-upload", retry_upload},
         {"reach-limit", reach_limit},
         {"get-signals", get_signals},
         {"tcp-options", print_tcp_options},

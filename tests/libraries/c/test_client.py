@@ -63,6 +63,10 @@ def test_a_source_that_fails_loses_the_hit(page, address):
     assert page("fail-in-source", address) == ["lost 48 the request is incomplete: its source has failed", "answered 3 0 1"]
 
 
+def test_a_retry_after_busy_sends_the_whole_source(page, address):
+    assert page("retry-upload", address) == ["answered 1 1"]
+
+
 def test_each_hit_has_its_own_state(page, address):
     assert page("count-twice", address) == ["answered 1 1"] * 2
 

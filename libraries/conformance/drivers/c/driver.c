@@ -188,7 +188,7 @@ static void trickle(void) {
 
 static void run(const char *command) {
     if (strcmp(command, "abilities") == 0) {
-        puts("abilities trickle");
+        puts("abilities trickle announce");
     } else if (strcmp(command, "open") == 0) {
         open_hit();
     } else if (strcmp(command, "close") == 0) {
