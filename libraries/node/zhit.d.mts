@@ -183,7 +183,7 @@ export class Value {
  */
 export class Instance {
     /**
-     * Creates the instance. If that fails, closes the Hit.
+     * Creates the instance. If that fails, closes the Hit. A class that has `__exit__` but no `close` needs `with` instead.
      *
      * @param {Hit | string} hit A new Hit, or the addresses for one.
      * @param {readonly unknown[]} [args] The positional arguments of the class.
@@ -193,6 +193,20 @@ export class Instance {
      * @throws {Raised | Failed | Busy | Lost}
      */
     static open(hit: Hit | string, args?: readonly unknown[], kwargs?: NamedArguments, options?: AskOptions): Promise<Instance>;
+    /**
+     * Creates the instance, passes it to `work`, and closes it, like Python's `with`. If the class has `__exit__`, a normal
+     * end commits or throws. An exception rolls back, and passes unchanged.
+     *
+     * @template T
+     * @param {Hit | string} hit A new Hit, or the addresses for one.
+     * @param {readonly unknown[]} args The positional arguments of the class.
+     * @param {NamedArguments} kwargs Its named arguments.
+     * @param {(instance: Instance) => T | Promise<T>} work
+     * @param {AskOptions} [options] For creating the instance.
+     * @returns {Promise<T>} The result of `work`.
+     * @throws {Raised | Failed | Busy | Lost}
+     */
+    static with<T>(hit: Hit | string, args: readonly unknown[], kwargs: NamedArguments, work: (instance: Instance) => T | Promise<T>, options?: AskOptions): Promise<T>;
     /**
      * Like `open` without arguments, but arrays of numbers arrive as typed arrays. Use this for a C server.
      *
@@ -228,9 +242,9 @@ export class Instance {
      */
     signatures(): Promise<string[]>;
     /**
-     * Waits for the method `close` of the class, if it has one, and closes the Hit. If you have released a handle of a
-     * C server since the last call, it waits for the destructors. It warns once if they may not have run, or if `__exit__`
-     * gets an exception, unless a call has thrown `Lost` or `Busy`.
+     * Waits for the method `close` of the class, if it has one, and closes the Hit. If a C server has returned a handle, it
+     * waits for the destructors, except in a session, and after a timeout, an abort or an error that ended the Hit. It
+     * never commits: see `with`.
      *
      * @returns {Promise<void>}
      * @throws {Raised | Failed | Lost}

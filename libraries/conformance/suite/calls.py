@@ -195,6 +195,8 @@ class CallsClientPlayer(ClientPlayer):
             verb, _, rest = step.text.partition(" ")
             self.transcript.note("step", step.text)
             if verb == "start":
+                if rest == "in-block" and "with-only" not in self.abilities:
+                    rest = ""
                 self._write(f"open {self.addresses[0].text.encode().hex()} {rest}".strip())
             elif verb == "frames":
                 self.side.frame_bytes = int(rest)

@@ -5,76 +5,157 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
-import java.util.ArrayList;
 import java.util.List;
-import java.util.logging.Logger;
+import java.util.concurrent.TimeoutException;
 
-/** What close says if the work was not kept: java -ea Endings class|native ADDRESS. The server is Orders, or dotnet/library.cpp. */
+/** How a Hit ends: java -ea Endings class|native ADDRESS. The server is Orders with one slot, or dotnet/library.cpp. */
 final class Endings {
-    private static final Logger LOGGER = Logger.getLogger("zhit");
-    private static final List<String> WARNINGS = new ArrayList<>();
     private static final InputStream CUT = new InputStream() {
         @Override
         public int read() throws IOException {
             throw new EOFException("the visitor has left");
         }
     };
+    private static final byte[] HANDLE = frame('E', "{\"value\":{\"$\":\"handle\",\"v\":1,\"class\":\"native:Page\"}}\n");
 
-    public static void main(String[] words) throws IOException {
-        LOGGER.setFilter(entry -> !WARNINGS.add(entry.getMessage()));
+    private static String address;
+
+    public static void main(String[] words) throws Exception {
+        address = words[1];
         if (words[0].equals("class")) {
-            rollBack(words[1]);
+            onlyANormalEndCommits();
+            aNormalEndThatCannotCommitThrows();
+            aClassWithExitNeedsWith();
+            aSessionNeverCommits();
         } else {
-            loseObjects(words[1]);
+            closeWaitsForDestructors();
         }
         System.out.println("done");
     }
 
-    private static void rollBack(String address) throws IOException {
-        Zhit committed = Zhit.connect(address).open();
-        committed.close();
-        committed.close();
-        try (var hit = Zhit.connect(address).open()) {
-            Retries.thrown(EOFException.class, () -> hit.call("size", CUT));
-            Retries.thrown(Zhit.Lost.class, () -> hit.call("earlier"));
+    private static void onlyANormalEndCommits() throws Exception {
+        try (var hit = Zhit.connect(address)) {
+            assert hit.with(() -> hit.call(String.class, "name"), Zhit.named("name", "tea")).equals("tea");
         }
-        expect();
-        for (int page = 0; page < 2; page++) {
-            try (var hit = Zhit.connect(address).open()) {
-                Retries.thrown(EOFException.class, () -> hit.call("size", CUT));
-            }
-        }
-        expect("may roll back");
+        expect("commit");
+        var own = new TimeoutException();
+        assert fails(TimeoutException.class, hit -> {
+            throw own;
+        }) == own && own.getSuppressed().length == 0;
+        expect("RuntimeError");
+        Zhit patient = Zhit.connect(address);
+        patient.with(() -> {
+            Retries.thrown(Zhit.Raised.class, () -> patient.call("missing"));
+        });
+        expect("commit");
     }
 
-    private static void loseObjects(String address) throws IOException {
-        closeAfterEnd(124);
-        expect();
-        closeAfterEnd(6);
-        expect("may not have run");
+    private static void aNormalEndThatCannotCommitThrows() throws Exception {
+        fails(Zhit.Lost.class, hit -> Retries.thrown(EOFException.class, () -> hit.call("size", CUT)));
+        expect("Lost");
+        fails(Zhit.Lost.class, Zhit::close);
+        expect("RuntimeError");
+        assert Retries.thrown(Zhit.Raised.class, () -> Zhit.connect(address).with(() -> 1, "unsaveable")).is("OSError");
+        expect("commit");
+        byte[] opened = frame('E', "{\"value\":null,\"close\":true,\"exit\":true}\n");
+        withMock(hit -> {
+            Zhit.Lost lost = Retries.thrown(Zhit.Lost.class, () -> hit.with(() -> Retries.thrown(Zhit.Failed.class, () -> hit.call("slow"))));
+            assert lost.reason.startsWith("cannot commit") : lost;
+        }, opened, failure(124), frame('E', "{\"value\":null}\n"));
+    }
+
+    private static void aClassWithExitNeedsWith() throws Exception {
+        for (Step first : List.<Step>of(Zhit::open, hit -> hit.call("name"))) {
+            try (var hit = Zhit.connect(address)) {
+                assert thrown(IllegalStateException.class, hit, first).getMessage().contains("hit.with");
+                expect("Lost");
+                Retries.thrown(Zhit.Lost.class, () -> hit.call("name"));
+            }
+        }
+    }
+
+    private static void aSessionNeverCommits() throws Exception {
+        String key;
+        try (var hit = Zhit.builder(address).ttl("10m").connect().open("tea")) {
+            key = hit.key;
+        }
+        try (var hit = Zhit.builder(address).hit(key).connect()) {
+            assert hit.call("name").equals("tea");
+        }
+        expect("Lost");
+        Zhit session = Zhit.builder(address).ttl("10m").connect();
+        Retries.thrown(IllegalStateException.class, () -> session.with(() -> 1));
+        Zhit.builder(address).hit(session.key).connect().close();
+        expect("Lost");
+    }
+
+    private static void closeWaitsForDestructors() throws Exception {
+        withMock(hit -> {
+            hit.call("typeset");
+            assert thrown(Zhit.Lost.class, hit, Zhit::close).code == 6;
+        }, HANDLE, end(6));
+        withMock(hit -> hit.call("typeset"), HANDLE, end(124));
+        for (byte[] stop : List.of(failure(124), failure(125), end(6))) {
+            withMock(hit -> {
+                hit.call("typeset");
+                Retries.thrown(Zhit.ZhitException.class, () -> hit.call("slow"));
+            }, HANDLE, stop, end(6));
+        }
         try (var hit = Zhit.connect(address)) {
             hit.call("typeset", List.of());
             Retries.thrown(EOFException.class, () -> hit.call("rest", CUT));
         }
-        expect("cannot wait for the destructors");
+        Zhit hit = Zhit.connect(address);
+        Retries.thrown(Zhit.Lost.class, () -> hit.with(() -> hit.call("fuse")));
     }
 
-    /** A mock listener returns a handle, and then ends the Hit with this code. */
-    private static void closeAfterEnd(int code) throws IOException {
-        byte[] reply = "{\"value\":{\"$\":\"handle\",\"v\":1,\"class\":\"native:Page\"}}\n".getBytes(StandardCharsets.UTF_8);
-        var frames = ByteBuffer.allocate(reply.length + 30).put((byte) 'E').putInt(reply.length).put(reply);
-        frames.put((byte) 'X').putInt(20).putInt(code).putLong(1).putLong(1);
+    /** Runs the step in `with`, which must throw. */
+    private static <T> T fails(Class<T> type, Step work) throws IOException {
+        try (var hit = Zhit.connect(address)) {
+            return thrown(type, hit, same -> same.with(() -> work.run(same)));
+        }
+    }
+
+    private static <T> T thrown(Class<T> type, Zhit hit, Step step) {
+        return Retries.thrown(type, () -> {
+            step.run(hit);
+            return null;
+        });
+    }
+
+    /** Checks what the last __exit__ got. With one slot, this Hit begins only after that. */
+    private static void expect(String outcome) throws IOException {
+        Zhit hit = Zhit.connect(address);
+        Object last = hit.with(() -> hit.call("last_outcome"));
+        assert last.equals(outcome) : last;
+    }
+
+    /** Runs the step and closes its Hit, while a mock listener answers with these frames. */
+    private static void withMock(Step step, byte[]... frames) throws Exception {
         try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
             Zhit hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect();
             try (var link = listener.accept(); hit) {
-                link.getOutputStream().write(frames.array());
-                hit.call("typeset");
+                for (byte[] frame : frames) {
+                    link.getOutputStream().write(frame);
+                }
+                step.run(hit);
             }
         }
     }
 
-    private static void expect(String... texts) {
-        assert WARNINGS.size() == texts.length && (texts.length == 0 || WARNINGS.get(0).contains(texts[0])) : WARNINGS;
-        WARNINGS.clear();
+    private static byte[] frame(char type, String text) {
+        return ByteBuffer.allocate(5 + text.length()).put((byte) type).putInt(text.length()).put(text.getBytes(StandardCharsets.UTF_8)).array();
+    }
+
+    private static byte[] failure(int code) {
+        return ByteBuffer.allocate(9).put((byte) 'F').putInt(4).putInt(code).array();
+    }
+
+    private static byte[] end(int code) {
+        return ByteBuffer.allocate(25).put((byte) 'X').putInt(20).putInt(code).putLong(1).putLong(1).array();
+    }
+
+    private interface Step {
+        void run(Zhit hit) throws Exception;
     }
 }

@@ -18,7 +18,7 @@ import java.util.Random;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 
-/** A page of test_calls.py: java -ea Retries ADDRESS BUSY. The first listener has the class Orders, and the second has no worker. */
+/** A page of test_calls.py: java -ea Retries ADDRESS BUSY. The first listener has the class Store, and the second has no worker. */
 final class Retries {
     private static final byte[] DATA = new byte[3_000_000];
     private static final int SKIPPED = 7;
@@ -31,7 +31,7 @@ final class Retries {
             plain.readNBytes(SKIPPED);
             thrown(Zhit.Busy.class, () -> ask(words[1], plain));
             thrown(Zhit.Busy.class, () -> ask(words[1] + "," + words[1], plain));
-            thrown(Zhit.Busy.class, () -> Zhit.connect(words[1]).call("size", plain));
+            thrown(Zhit.Busy.class, () -> Zhit.connect(words[1]).call("upload", plain));
             assert Arrays.equals(plain.readAllBytes(), Arrays.copyOfRange(DATA, SKIPPED, DATA.length)) : plain;
         }
         keepsTheMark(words[1]);
@@ -64,9 +64,9 @@ final class Retries {
 
     private static void callsWithAWrapper(String address, String busy) throws Exception {
         InputStream upload = wrapped(DATA);
-        thrown(Zhit.Busy.class, () -> Zhit.connect(busy).call("size", upload));
+        thrown(Zhit.Busy.class, () -> Zhit.connect(busy).call("upload", upload));
         try (var hit = Zhit.connect(address)) {
-            assert hit.call(int.class, "size", upload) == DATA.length;
+            assert hit.call(int.class, "upload", upload) == DATA.length;
             Zhit.Lost lost = thrown(Zhit.Lost.class, () -> hit.call("crash"));
             assert lost.answered == 1 && lost.mayHaveRun == 2 : "the hidden request was counted";
         }
@@ -77,7 +77,7 @@ final class Retries {
         var control = new Zhit.Control();
         try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
                 var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
-            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.call("size", wrapped(DATA), control)));
+            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.call("upload", wrapped(DATA), control)));
             new Thread(call).start();
             try (var link = listener.accept(); var input = new DataInputStream(link.getInputStream())) {
                 assert input.read() == 'E';
@@ -96,7 +96,7 @@ final class Retries {
             new Thread(mock).start();
             var builder = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false);
             try (var hit = (deadline == null ? builder : builder.deadline(deadline)).connect()) {
-                hit.call("size", upload);
+                hit.call("upload", upload);
             }
             return mock.get();
         }

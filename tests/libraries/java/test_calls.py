@@ -42,47 +42,24 @@ class Store(Shop):
         return Point(1, [2, 3]), Size(4, 5)
 """
 
-ORDERS = """
-import os
-
-class Orders:
-    outcomes = []
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, kind, error, traceback):
-        self.outcomes.append("rollback" if kind else "commit")
-
-    def earlier(self):
-        return self.outcomes
-
-    def size(self, stream):
-        return len(stream.read())
-
-    def crash(self):
-        os._exit(1)
-"""
-
 # The requests of one page, and whether each reply has the key exit.
 ASKING = [
     ('{"method":"missing","ask_exit":true}\n', False),  # It creates no instance.
-    ('{"method":"earlier"}\n', False),
-    ('{"method":"earlier","ask_exit":true}\n', True),
-    ('{"method":"earlier"}\n', False),
+    ('{"method":"name"}\n', False),
+    ('{"method":"name","ask_exit":true}\n', True),
+    ('{"method":"name"}\n', False),
     ('{"method":"size","ask_exit":true}\n', True),  # An error.
     ('{"method":"size"}\n', False),
     ('{"method":"size","args":[{"$":"stream","v":0}],"ask_exit":true}\nabc', True),
     ('{"method":"size","args":[{"$":"stream","v":0}]}\nabc', False),
     ('{"do":"unknown","ask_exit":true}\n', False),  # It is not a call.
-    ('{"method":"earlier","last":true,"ask_exit":true}\n', False),
+    ('{"method":"name","last":true,"ask_exit":true}\n', False),
 ]
 
 
 @pytest.fixture
 def orders(site):
-    site.write("orders.py", ORDERS)
-    class_worker(site, "orders:Orders", "--pool", "orders", "--processes", "1", "--slots", "1")
+    class_worker(site, "transactions:Orders", "--pool", "orders", "--processes", "1", "--slots", "1")
     return site.listener("--pool", "orders", "--wait", "30s")
 
 
@@ -93,17 +70,12 @@ def store(site):
     return site.listener("--pool", "class", "--wait", "30s")
 
 
-def test_only_an_opened_hit_commits_and_the_others_cause_one_warning(site, orders):
-    assert site.run(*fixtures.java("Rollbacks"), orders) == "[commit, rollback, rollback]\n"
-    assert site.log("run").count("call hit.open()") == 1
-
-
-def test_a_retry_after_busy_sends_the_whole_upload(site, orders):
+def test_a_retry_after_busy_sends_the_whole_upload(site, store):
     busy = site.listener("--pool", "none", "--wait", "50ms", address="busy.sock")
-    assert site.run(*fixtures.java("Retries"), orders, busy) == "done\n"
+    assert site.run(*fixtures.java("Retries"), store, busy) == "done\n"
 
 
-def test_close_warns_once_of_a_rollback_unless_a_call_has_thrown_lost(site, orders):
+def test_only_a_normal_end_of_with_commits(site, orders):
     assert site.run(*fixtures.java("Endings"), "class", orders) == "done\n"
 
 

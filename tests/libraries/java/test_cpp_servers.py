@@ -23,7 +23,7 @@ def test_records_arrays_and_batches_arrive_and_close_waits_for_destructors(site)
     site.run(*page("Native"), site.listener("--wait", "30s"))
 
 
-def test_close_warns_if_the_destructors_may_not_have_run(site):
+def test_close_throws_if_the_destructors_may_not_have_run(site):
     site.worker("--slots", "2", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     assert site.run(*fixtures.java("Endings"), "native", site.listener("--wait", "30s")) == "done\n"
 

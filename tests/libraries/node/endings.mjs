@@ -1,60 +1,92 @@
-// A page of test_calls.py: node endings.mjs ORDERS NATIVE. The servers are the class Orders, and dotnet/library.cpp.
+// A page of test_calls.py: node endings.mjs ORDERS NATIVE. The servers are Orders with one slot, and dotnet/library.cpp.
 
 import assert from "node:assert/strict";
 import { Hit, Instance, Lost } from "../../../libraries/node/zhit.mjs";
 
 const [orders, native] = process.argv.slice(2);
-const warnings = [];
-process.removeAllListeners("warning").on("warning", ({ message }) => warnings.push(message));
+const transaction = (work, hit = orders) => Instance.with(hit, [], {}, work);
 
 async function* cut() {
   yield "start";
   throw new RangeError("the visitor has left");
 }
 
-/** Returns how many requests `close` sent, and checks what it warned of. */
-async function closeAfter(address, work, warning) {
-  const hit = new Hit(address);
+const cutUpload = (method) => (instance) => assert.rejects(instance.call(method, [cut()]), RangeError);
+const abort = (method) => (instance) => {
+  const control = new AbortController();
+  const call = instance.call(method, [], {}, { signal: control.signal });
+  control.abort();
+  return assert.rejects(call, { name: "AbortError" });
+};
+
+/** Checks what the last `__exit__` got. With one slot, this Hit begins only after that. */
+async function expect(outcome) {
+  assert.equal(await transaction((instance) => instance.call("last_outcome")), outcome);
+}
+
+assert.equal(await Instance.with(orders, [], { name: "tea" }, (instance) => instance.call("name")), "tea");
+await expect("commit");
+await transaction((instance) => assert.rejects(instance.call("missing"), { name: "Raised" }));
+await expect("commit");
+
+const own = new RangeError("no exchange rate");
+const fail = () => Promise.reject(own);
+const isOwn = (error) => error === own;
+await assert.rejects(transaction(fail), isOwn);
+await expect("RuntimeError");
+await assert.rejects(Instance.with(orders, ["unsaveable"], {}, fail), isOwn);
+await expect("RuntimeError");
+
+// A session outlives its connection, so disconnecting would not roll it back.
+const session = new Hit(orders, { ttl: "10m" });
+await assert.rejects(transaction(fail, session), isOwn);
+await new Hit(orders, { hit: session.key }).close();
+await expect("RuntimeError");
+
+// A normal end that cannot commit throws.
+for (const [work, outcome] of [
+  [cutUpload("size"), "Lost"],
+  [abort("name"), "Lost"],
+  [(instance) => instance.close(), "RuntimeError"],
+  [(instance) => void instance.close(), "RuntimeError"],
+]) {
+  await assert.rejects(transaction(work), Lost);
+  await expect(outcome);
+}
+await assert.rejects(
+  Instance.with(orders, ["unsaveable"], {}, () => {}),
+  { type: "OSError" },
+);
+
+for (const open of [Instance.open, Instance.connect]) {
+  await assert.rejects(open(orders), /Instance\.with/);
+  await expect("Lost");
+}
+
+/** Returns how many requests `close` sent. */
+async function closeAfter(steps, options) {
+  const hit = new Hit(native, options);
   const instance = await Instance.open(hit);
-  await work(instance);
+  for (const step of steps) await step(instance);
   let asked = 0;
   hit.ask = (...all) => {
     asked++;
     return Hit.prototype.ask.apply(hit, all);
   };
-  await instance.close();
-  await instance.close();
-  await new Promise(setImmediate);
-  assert.match(warnings.splice(0).join("\n"), warning ?? /^$/);
+  await Promise.all([instance.close(), instance.close()]);
   return asked;
 }
 
-const upload = (instance) => assert.rejects(instance.call("size", [cut()]), RangeError);
-await closeAfter(orders, () => {});
-await closeAfter(orders, (instance) => upload(instance).then(() => assert.rejects(instance.signatures(), Lost)));
-await closeAfter(orders, upload, /^.*may roll back.*$/);
-await closeAfter(orders, upload);
-
+const rest = (instance) => instance.call("rest");
 const typeset = (instance) => instance.call("typeset", [[]]);
-const release = async (instance) => (await typeset(instance)).release();
-async function leaveLoop(instance) {
-  const tokens = await instance.call("tokens", [5]);
-  await tokens.next();
-  await tokens.return();
-}
-async function releaseAfterAbort(instance) {
-  const page = await typeset(instance);
-  const control = new AbortController();
-  const call = instance.call("rest", [], {}, { signal: control.signal });
-  control.abort();
-  await assert.rejects(call, { name: "AbortError" });
-  page.release();
-}
-assert.equal(await closeAfter(native, release), 1);
-assert.equal(await closeAfter(native, typeset), 0);
-assert.equal(await closeAfter(native, leaveLoop), 0);
-assert.equal(await closeAfter(native, (instance) => release(instance).then(() => instance.call("rest"))), 0);
-assert.equal(await closeAfter(native, releaseAfterAbort, /cannot wait for the destructors/), 0);
-await closeAfter(native, async (instance) => (await instance.call("fuse")).release(), /failed or may not have run/);
+const fuse = (instance) => instance.call("fuse");
+assert.equal(await closeAfter([rest]), 0);
+assert.equal(await closeAfter([typeset, rest]), 1);
+assert.equal(await closeAfter([typeset], { ttl: 1 }), 0);
+assert.equal(await closeAfter([typeset, abort("rest")]), 0);
+assert.equal(await closeAfter([typeset, abort("rest"), rest]), 1);
+assert.equal(await closeAfter([typeset, cutUpload("rest")]), 0);
+await assert.rejects(closeAfter([fuse]), Lost);
+await assert.rejects(transaction(fuse, native), Lost);
 
 console.log("passed");

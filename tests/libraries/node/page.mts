@@ -31,6 +31,7 @@ try {
   using page = await doc.call<Handle>("page", [3]);
   (await page.call<Buffer>("render", [], { scale: 2 }, { signal: AbortSignal.timeout(1) })).readUInt8();
   await Instance.open("pdf.sock", [], rendering);
+  (await Instance.with("pdf.sock", [], {}, (other) => other.call<string>("title"))).trim();
   await doc.call("render", [], rendering);
   await page.call("render", [], rendering);
   await page.call("render", [], {} as Record<string, unknown>);

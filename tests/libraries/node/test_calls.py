@@ -8,18 +8,6 @@ from common import C_METHODS, class_worker
 
 pytestmark = pytest.mark.needs("node")
 
-ORDERS = """
-class Orders:
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *error):
-        pass
-
-    def size(self, stream):
-        return len(stream.read())
-"""
-
 
 def run(site, name):
     return site.run("node", Path(__file__).with_name(name), site.listener("--wait", "30s"))
@@ -49,9 +37,8 @@ def test_a_used_stream_or_generator_cannot_be_sent_again(site):
 
 
 @pytest.mark.needs("c++")
-def test_close_warns_once_if_the_work_was_not_kept(site):
-    site.write("orders.py", ORDERS)
-    class_worker(site, "orders:Orders", "--pool", "orders")
+def test_only_a_normal_end_of_with_commits_and_close_waits_for_destructors(site):
+    class_worker(site, "transactions:Orders", "--pool", "orders", "--processes", "1", "--slots", "1")
     site.worker("--pool", "native", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("orders", "native")]
     assert site.run("node", Path(__file__).with_name("endings.mjs"), *addresses) == "passed\n"

@@ -9,7 +9,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.logging.Logger;
+import java.util.concurrent.CancellationException;
 
 /** The driver of the conformance tests for the calls of Zhit.java. The README of the tests describes its commands. */
 final class CallsDriver {
@@ -24,19 +24,12 @@ final class CallsDriver {
             "time", OffsetDateTime.parse("2026-12-24T18:00:00.250Z"),
             "arrays", new Object[] {new int[] {1, -2}, new long[] {1L << 62}, new double[] {0.5, -0.0}});
 
-    private static final Logger LOGGER = Logger.getLogger("zhit");
-
-    private final StringBuilder warnings = new StringBuilder();
+    private final BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.US_ASCII));
     private Zhit hit;
 
     public static void main(String[] unused) throws IOException {
         var driver = new CallsDriver();
-        LOGGER.setFilter(entry -> {
-            driver.warnings.append(entry.getMessage());
-            return false;
-        });
-        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.US_ASCII));
-        for (String line = input.readLine(); line != null; line = input.readLine()) {
+        for (String line = driver.input.readLine(); line != null; line = driver.input.readLine()) {
             System.out.println(driver.answer(line.split(" ")));
         }
     }
@@ -48,7 +41,9 @@ final class CallsDriver {
             return "raised " + error.name + " " + Driver.hex(error.traceback);
         } catch (Zhit.Failed error) {
             return "failed " + Integer.toUnsignedString(error.code) + " " + Driver.hex(error.reason);
-        } catch (IOException | UncheckedIOException error) {
+        } catch (CancellationException abandoned) {
+            return "ok";
+        } catch (IOException | UncheckedIOException | IllegalStateException error) {
             return "error " + Driver.hex(error.getMessage());
         }
     }
@@ -56,7 +51,7 @@ final class CallsDriver {
     private String run(String[] words) throws IOException {
         switch (words[0]) {
             case "abilities":
-                return "abilities ndarray stream pieces columns failure-commits unopened-warns";
+                return "abilities ndarray stream pieces columns failure-raises with-only unopened-refuses";
             case "open":
                 open(Driver.text(words[1]), words.length > 2 ? words[2] : "");
                 return "ok";
@@ -79,16 +74,13 @@ final class CallsDriver {
                 var sum = new Driver.Sum();
                 hit.call("pattern", Long.parseLong(words[1]), new Zhit.Into(sum));
                 return sum.toString();
-            case "warnings":
-                return takeWarnings();
-            case "abandon": // A try block calls close in both cases.
             case "close":
                 if (hit != null) {
                     hit.close();
                 }
                 return "ok";
             default:
-                throw new IllegalStateException("unknown command " + words[0]);
+                throw new IllegalArgumentException("unknown command " + words[0]);
         }
     }
 
@@ -96,15 +88,22 @@ final class CallsDriver {
         hit = Zhit.connect(address);
         if (how.equals("with-arguments")) {
             hit.open("a", Zhit.named("size", 2));
+        } else if (how.equals("in-block")) {
+            hit.with(this::runBlock);
         } else if (!how.equals("without-open")) {
             hit.open();
         }
     }
 
-    private String takeWarnings() {
-        String line = "text " + Driver.hex(warnings.toString());
-        warnings.setLength(0);
-        return line;
+    /** Answers `open` and the commands that follow. The caller answers the one that ends the block. */
+    private void runBlock() throws IOException {
+        System.out.println("ok");
+        for (String line = input.readLine(); !"close".equals(line); line = input.readLine()) {
+            if (line == null || line.equals("abandon")) {
+                throw new CancellationException();
+            }
+            System.out.println(answer(line.split(" ")));
+        }
     }
 
     private boolean fetch(String name) throws IOException {

@@ -23,12 +23,34 @@ const ADLER_MODULUS = 65521;
 const toHex = (text) => Buffer.from(text).toString("hex") || "-";
 let hit;
 let instance;
+let block; // While `Instance.with` runs: the functions that end its work, and the promise of its outcome.
+
+function enterBlock() {
+  return new Promise((onOpen, onError) => {
+    const outcome = Instance.with(hit, [], {}, (opened) => {
+      onOpen(opened);
+      return new Promise((succeed, fail) => (block = { succeed, fail, outcome }));
+    });
+    outcome.catch(onError);
+  });
+}
+
+/** Ends the work, with this error unless it is undefined. */
+async function leaveBlock(error) {
+  const { succeed, fail, outcome } = block;
+  block = undefined;
+  if (error) fail(error);
+  else succeed();
+  await outcome.catch((thrown) => thrown === error || Promise.reject(thrown));
+  return "ok";
+}
 
 const commands = {
-  abilities: () => "abilities ndarray list stream pieces failure-commits drop",
-  async open(hex, withArguments) {
+  abilities: () => "abilities ndarray list stream pieces failure-raises with-only drop",
+  async open(hex, how) {
     hit = new Hit(Buffer.from(hex, "hex").toString());
-    instance = await (withArguments ? Instance.open(hit, ["a"], { size: 2 }) : Instance.connect(hit));
+    if (how === "in-block") instance = await enterBlock();
+    else instance = await (how ? Instance.open(hit, ["a"], { size: 2 }) : Instance.connect(hit));
     return "ok";
   },
   send: (name) => instance.call("is_sample", [name], { value: SAMPLES[name] }),
@@ -65,15 +87,13 @@ const commands = {
     return `sum ${count} ${high * 2 ** 16 + low}`;
   },
   signatures: async () => `text ${toHex((await instance.signatures()).join(";"))}`,
-  async abandon() {
-    await instance[Symbol.asyncDispose]();
-    return "ok";
-  },
+  abandon: () => leaveBlock(new Error("abandoned")),
   async drop() {
     await hit.close();
-    return "ok";
+    return commands.abandon();
   },
   async close() {
+    if (block) return leaveBlock();
     await instance?.close();
     return "ok";
   },

@@ -4,6 +4,7 @@
  * @param args the arguments of the class, as for {@link #call(Class, String, Object...)}
  * @return this Hit. Its {@link #close} waits until the instance is closed
  * @throws IOException as for a call. Any exception also closes the Hit
+ * @throws IllegalStateException if the class has {@code __exit__} but no {@code close}, and so needs {@link #with(Work, Object...) with}
  */
 public Zhit open(Object... args) throws IOException {
     mustAskForExit = false;
@@ -11,9 +12,62 @@ public Zhit open(Object... args) throws IOException {
         mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
         return this;
     } catch (IOException | RuntimeException error) {
+        isEndKnown = true;
         abort("the Hit is closed, because open has failed");
         throw error;
     }
+}
+
+/**
+ * Opens the instance, runs your code and closes the Hit, like Python's {@code with}. If the class has {@code __exit__}, a normal end
+ * commits or throws. An exception rolls back, and passes unchanged.
+ *
+ * @param <T> the type of the result
+ * @param <E> the checked exception of {@code work}
+ * @param work makes the calls
+ * @param args the arguments of the class, as for {@link #open}
+ * @return the result of {@code work}
+ * @throws E if {@code work} throws it
+ * @throws Lost if the Hit ended before it could commit, or if its last call timed out
+ * @throws IOException as for {@link #open} and {@link #close}
+ * @throws IllegalStateException if the class has {@code __exit__} and the Hit has a {@code ttl}, because a session never commits
+ */
+public <T, E extends Exception> T with(Work<T, E> work, Object... args) throws E, IOException {
+    Objects.requireNonNull(work, "work");
+    seesExceptions = true;
+    T result;
+    try {
+        open(args);
+        if (hasExit && keepsSession) {
+            throw new IllegalStateException("cannot use with in a session: __exit__ would never commit; call open, and commit in a method");
+        }
+        result = work.run();
+        if (hasExit) {
+            commit();
+        }
+    } catch (Throwable error) {
+        closeAfterError();
+        throw error;
+    }
+    close();
+    return result;
+}
+
+/**
+ * Like {@link #with(Work, Object...)}, for code without a result.
+ *
+ * @param <E> the checked exception of {@code work}
+ * @param work makes the calls
+ * @param args the arguments of the class
+ * @throws E if {@code work} throws it
+ * @throws IOException as for the other form
+ */
+public <E extends Exception> void with(VoidWork<E> work, Object... args) throws E, IOException {
+    Objects.requireNonNull(work, "work");
+    with(() -> {
+        work.run();
+        return null;
+    }, args);
 }
 
 /**
@@ -42,6 +96,7 @@ public Object call(String method, Object... args) throws IOException {
  * @throws ProtocolException if the reply is invalid. The Hit goes on
  * @throws IOException if one of the streams throws it. This ends the Hit
  * @throws IllegalArgumentException if the client cannot send an argument. Nothing ran
+ * @throws IllegalStateException if the class needs {@link #with(Work, Object...) with}. This ends the Hit, and rolls back
  * @throws ClassCastException if the type cannot hold the result exactly. The method has run
  */
 public <T> T call(Class<T> type, String method, Object... args) throws IOException {

@@ -17,6 +17,7 @@ private static final int NO_BROKER = 4;
 private static final int NO_SLOT = 5;
 private static final int CONNECTION_FAILED = 6;
 private static final int RAISED = 1;
+private static final int TIMED_OUT = 124;
 private static final int CANCELLED = 125;
 
 // The limits of calls, with their names in docs/calls.md.

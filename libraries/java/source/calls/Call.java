@@ -44,6 +44,13 @@ private final class Call {
         return this;
     }
 
+    /** Gives `close` an exception for __exit__. The caller's own stays here, because its message may contain secrets. */
+    Call raised(String message) {
+        var classes = List.of("builtins:RuntimeError", "builtins:Exception");
+        encoder.key("raised").value(Map.of("classes", classes, "message", message, "args", List.of(message), "traceback", ""), 0);
+        return this;
+    }
+
     /** Tells a C server from a Python class by its signatures: only a C server lists parameter types. */
     private Server identifyServer() throws IOException {
         var list = new Call("list", null);
@@ -83,7 +90,7 @@ private final class Call {
             throw error;
         }
         if (reply.isSet("exit")) {
-            hasExit = true;
+            onExit(isOpen);
         }
         if (asksForExit && (hasExit || reply.hasValue())) { // After an error, the instance may not exist yet.
             mustAskForExit = false;
