@@ -1,4 +1,3 @@
-import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -12,7 +11,6 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import mock.servlet.ServletInputStream;
 
 /** A call lets go of the caller's streams. Each scenario plays the listener itself: java -ea Uploads. */
 final class Uploads implements AutoCloseable {
@@ -26,7 +24,7 @@ final class Uploads implements AutoCloseable {
     private final CompletableFuture<Void> usedAgain = new CompletableFuture<>();
     private final CompletableFuture<String> outcome = new CompletableFuture<>();
     private final AtomicInteger uses = new AtomicInteger();
-    private final InputStream body = new ServletInputStream() {
+    private final InputStream body = new InputStream() {
         @Override
         public int read() {
             throw new UnsupportedOperationException();
@@ -38,7 +36,6 @@ final class Uploads implements AutoCloseable {
             return 1;
         }
     };
-    private final InputStream wrapped = new FilterInputStream(body) { };
     private Zhit hit;
     private Thread caller;
     private Socket link;
@@ -49,11 +46,19 @@ final class Uploads implements AutoCloseable {
     public static void main(String[] words) throws Exception {
         for (String ending : new String[] {"Busy", "Lost", "Failed", "reply"}) {
             run(test -> test.waitsForTheRead(test.body, ending));
-            run(test -> test.leavesAnotherSourcePending(ending));
+            run(test -> {
+                test.builder.waitForStreams(false);
+                test.leavesTheReadPending(ending);
+            });
         }
         run(test -> {
+            System.setIn(test.body);
+            test.leavesTheReadPending("Lost");
+        });
+        run(test -> {
+            System.setIn(test.body);
             test.builder.waitForStreams(true);
-            test.waitsForTheRead(test.wrapped, "Busy");
+            test.waitsForTheRead(test.body, "Lost");
         });
         run(test -> test.stopsWaiting(same -> same.control.cancel()));
         run(test -> test.stopsWaiting(same -> same.caller.interrupt()));
@@ -78,8 +83,8 @@ final class Uploads implements AutoCloseable {
         assert uses.get() == 1 : uses;
     }
 
-    private void leavesAnotherSourcePending(String ending) throws Exception {
-        upload(wrapped, ending);
+    private void leavesTheReadPending(String ending) throws Exception {
+        upload(body, ending);
         expect(ending);
     }
 

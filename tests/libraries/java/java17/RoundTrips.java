@@ -51,7 +51,7 @@ class RoundTrips {
                 Calls.fails(Zhit.Raised.class, "bad header", () -> hit.call("refuse", visitor));
                 Calls.equal(List.of(visitor.left, hit.call("mode", 1), hit.call("mode", 2)), List.of(0, 1L, 2L));
             }
-            try (var hit = Zhit.builder(address).timeout("300ms").connect()) {
+            try (var hit = Zhit.builder(address).timeout("300ms").waitForStreams(false).connect()) {
                 var visitor = new Visitor(address == addresses[0] ? 10 : 3_600_000, -1);
                 Calls.fails(Zhit.Raised.class, "bad header", () -> hit.call("refuse", visitor));
                 Calls.fails(Zhit.Lost.class, "deadline", () -> hit.call("mode", 1));
