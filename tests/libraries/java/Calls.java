@@ -137,6 +137,8 @@ final class Calls {
         List<String> all = new ArrayList<>();
         lines.items(String.class).forEach(all::add);
         equal(List.of(all, lines.result(int.class)), List.of(List.of("a"), 7));
+        fails(IllegalStateException.class, "keep its items in a list", lines::iterator);
+        fails(IllegalStateException.class, "keep its items in a list", lines.items(String.class)::iterator);
     }
 
     private static void errorsHaveDetails(Zhit hit) throws IOException {

@@ -1,6 +1,6 @@
 /**
  * A generator in the server. Python sends single items, and a C server sends batches.
- * Its iterators throw {@link UncheckedIOException} with the error of a call.
+ * Its iterators throw {@link UncheckedIOException} with the error of a call. Once it has ended, a new loop throws {@link IllegalStateException}.
  */
 public static final class Generator implements Iterable<Object>, AutoCloseable {
     private final Reference reference;
@@ -15,7 +15,7 @@ public static final class Generator implements Iterable<Object>, AutoCloseable {
 
     @Override
     public Iterator<Object> iterator() {
-        return items(Object.class).iterator();
+        return iterator(Object.class);
     }
 
     /**
@@ -26,7 +26,14 @@ public static final class Generator implements Iterable<Object>, AutoCloseable {
      * @return the items that have not been read yet
      */
     public <T> Iterable<T> items(Class<T> type) {
-        return () -> new Iterator<>() {
+        return () -> iterator(type);
+    }
+
+    private <T> Iterator<T> iterator(Class<T> type) {
+        if (isDone) {
+            throw new IllegalStateException("cannot loop over the generator again: it has ended; keep its items in a list");
+        }
+        return new Iterator<>() {
             @Override
             public boolean hasNext() {
                 return !isDone && lookAhead();
