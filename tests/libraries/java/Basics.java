@@ -9,11 +9,13 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicInteger;
+import javax.net.ssl.SSLContext;
 
 /** Options are clean, each thread gets its own reply, and no request is repeated: java -ea Basics ADDRESS_OF_THE_MOCK. */
 final class Basics {
     public static void main(String[] words) throws Exception {
         optionsAreClean(words[0]);
+        credentialsNeverLeak(words[0]);
         threadsGetTheirOwnReplies(words[0]);
         for (String place : List.of("progress", "upload", "download")) {
             anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Busy(5, "another pool is full"));
@@ -34,6 +36,20 @@ final class Basics {
             return;
         }
         throw new AssertionError("the key has a line break");
+    }
+
+    private static void credentialsNeverLeak(String address) throws Exception {
+        String mixed = "tls://127.0.0.1:1, " + address;
+        for (var builder : List.of(Zhit.builder(address).certificate("own.pem"), Zhit.builder(mixed).ca("ca.pem"),
+                Zhit.builder(address).sslContext(SSLContext.getDefault()))) {
+            assert Retries.thrown(IllegalArgumentException.class, builder::connect).getMessage().contains(address + ": it is not encrypted");
+        }
+        var local = Zhit.builder("missing.sock").sslContext(SSLContext.getDefault());
+        assert Retries.thrown(IOException.class, local::connect).getMessage().startsWith("cannot connect to missing.sock");
+        String pem = "-----BEGIN PRIVATE KEY-----\nsecret";
+        for (var setter : List.<Callable<?>>of(() -> local.certificate(pem), () -> local.ca(pem))) {
+            assert !Retries.thrown(IllegalArgumentException.class, setter).getMessage().contains("secret");
+        }
     }
 
     private static void threadsGetTheirOwnReplies(String address) throws Exception {

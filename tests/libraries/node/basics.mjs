@@ -1,6 +1,8 @@
 // Options are clean, and each call gets its own reply: basics.mjs ADDRESS_OF_THE_MOCK.
 
 import assert from "node:assert/strict";
+import fs from "node:fs";
+import { inspect } from "node:util";
 import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
 
 const address = process.argv[2];
@@ -18,6 +20,19 @@ assert.equal(await options(null), "");
 for (const name of ["pool", "ttl", "hit", "wait", "timeout"])
   await assert.rejects(options({ [name]: "1s\nttl=1h" }), /line break/);
 await assert.rejects(options({ lable: "x" }), /the options are/);
+
+const secure = address.replace("tcp", "tls");
+const pem = "-----BEGIN PRIVATE KEY-----\nsecret";
+const keepsTheKey = (error) => /pass the path/.test(error.message) && !inspect(error).includes("secret");
+fs.writeFileSync("keyless.pem", "-----BEGIN CERTIFICATE-----");
+for (const name of ["certificate", "ca"]) {
+  for (const addresses of [address, `${secure},${address}`])
+    assert.throws(() => new Hit(addresses, { [name]: "keyless.pem" }), /tcp:.*it is not encrypted/);
+  await assert.rejects(new Hit("missing.sock", { [name]: "keyless.pem" }).ask("x"), { syscall: "connect" });
+  for (const content of [pem, Buffer.from(pem), new TextEncoder().encode(pem)])
+    assert.throws(() => new Hit(secure, { [name]: content }), keepsTheKey);
+}
+assert.throws(() => new Hit(secure, { certificate: "keyless.pem" }), /keyless\.pem: it has no private key/);
 
 const hit = new Hit(address),
   numbers = new Float64Array([1.5, 2.5, 3.5]),
