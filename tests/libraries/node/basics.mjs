@@ -43,6 +43,8 @@ assert.deepEqual(await hit.ask(numbers.subarray(1, 2)), bytes.subarray(8, 16));
 await assert.rejects(hit.ask([bytes, bytes]), TypeError);
 const requests = ["a", "b", "c"].map((letter) => letter.repeat(100000));
 assert.deepEqual((await Promise.all(requests.map((request) => hit.ask(request)))).map(String), requests);
+await assert.rejects(hit.ask("x", { timeout: 1 }), /option timeout: the options are signal, onProgress$/);
+await assert.rejects(hit.stream("x", { into: null }).next(), /option into/);
 await hit.close();
 
 for (let count = 0; count < 14; count++) {

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { PassThrough } from "node:stream";
 import vm from "node:vm";
 import { Failed, Hit, Instance, Lost, Value } from "../../../libraries/node/zhit.mjs";
 
@@ -138,5 +139,12 @@ await assert.rejects(Instance.open(new Hit(address), [], { unknown: 1 }), { type
 const crashing = await Instance.open(address);
 await assert.rejects(crashing.call("crash"), Lost);
 await crashing.close();
+await assert.rejects(
+  shop.call("show", [], {}, { timeout: 1 }),
+  /option timeout: the options are signal, onProgress, into/,
+);
+const into = new PassThrough();
+await assert.rejects(shop.call("echo", [Buffer.from("a")], {}, { into }), /it returns bytes, not pieces/);
+assert.equal(await shop.call("echo", [1], {}, { into }), 1);
 await shop.close();
 console.log("passed");

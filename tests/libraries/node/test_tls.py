@@ -1,5 +1,6 @@
 """How the Node client names and verifies a TLS server."""
 
+import socket
 from pathlib import Path
 
 import pytest
@@ -72,6 +73,12 @@ def test_only_hits_with_the_same_address_and_files_resume_a_verified_session(sit
     with Site() as other:
         other.tls_listener()
         site.run("node", "--require", site.write("runtime.cjs", runtime), Path(__file__).with_name("sessions.mjs"), address, other.folder)
+
+
+def test_the_error_for_a_silent_address_has_a_code(site):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        site.run("node", Path(__file__).with_name("command.mjs"), f"tls://127.0.0.1:{silent.getsockname()[1]}", "hello", code=1)
+    assert "code: 'ETIMEDOUT'" in site.log("run")
 
 
 def test_the_handshake_names_the_server_only_with_a_valid_dns_name(site):
