@@ -15,7 +15,7 @@ VARIABLE = "ZHIT_WARNINGS"
 REMEMBERED = 10_000  # How many texts `warn_once` remembers. Beyond that, a warning may be printed again.
 
 # Most programs that get these warnings work, and passed with `error` in the release before the warning.
-NEVER_ERRORS = frozenset({"fork-ignored", "rolled-back", "destructor-failed", "directory-left"})
+NEVER_ERRORS = frozenset({"fork-ignored", "directory-left"})
 
 _IGNORE = re.compile(r"ignore:([a-z0-9-]+)")
 

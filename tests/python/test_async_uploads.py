@@ -185,18 +185,6 @@ def test_the_read_ends_before_the_call(address: str, call: Call, method: str) ->
     asyncio.run(main())
 
 
-def test_the_read_ends_before_busy_is_raised(address: str) -> None:
-    async def main() -> None:
-        upload = Stalled()
-        with raises(zhit.Busy):
-            await with_hit(address, "early", upload.pieces, wait=0.1)
-        equal(upload.events, ["read ended"])
-
-    with zhit.Hit(address, wait=PATIENCE) as holder:
-        holder.ask(first_line("size"))
-        asyncio.run(main())
-
-
 @each_client
 def test_a_cancelled_call_frees_its_slot_before_the_read_ends(address: str, call: Call, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:

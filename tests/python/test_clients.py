@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import itertools
 import pickle
 import signal
 import socket
@@ -218,7 +217,7 @@ def test_a_large_request_that_waits_too_long_names_the_tcp_limit(place: dict) ->
             shorten_limit(hit)
             await hit.ask(endless)
 
-    endless = itertools.repeat(bytes(100_000))
+    endless = [bytes(100_000)] * 100_000  # Unlike a stream, a list is sent before the Hit has its slot.
     with zhit.Hit(**place) as holder:
         holder.ask("first")
         with zhit.Hit(**place) as hit, raises(zhit.Lost, "no data for 60 s"):

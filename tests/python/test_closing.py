@@ -1,4 +1,4 @@
-"""A `with` block that ends normally warns if its work was not kept, and waits for the destructors that it asked for."""
+"""A `with` block that ends normally raises if its work was not kept, and waits for a C server's destructors."""
 
 import asyncio
 import contextlib
@@ -57,13 +57,7 @@ int main() {
 }
 """
 
-Capture = pytest.CaptureFixture[str]
-
-
-@pytest.fixture(autouse=True)
-def strict(shared_here: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    """None of these warnings may become an error."""
-    monkeypatch.setenv("ZHIT_WARNINGS", "error")
+ROLLBACK = "__exit__ gets an exception"
 
 
 @pytest.fixture(scope="module")
@@ -79,87 +73,86 @@ def documents(shared_site: Site) -> Any:
     return zhit.Pool(address=shared_site.listener("--wait", "60s"))
 
 
-def warnings_in(capsys: Capture) -> list[str]:
-    return [line.rpartition(" ")[2] for line in capsys.readouterr().err.splitlines() if line.startswith("zhit: warning")]
-
-
 def broken_source() -> Iterator[bytes]:
     yield b"start"
     raise OSError("the source failed")
 
 
 @pytest.mark.modes("program", "children")
-def test_a_rollback_after_a_caught_error_warns_once(orders: Any, tmp_path: Path, capsys: Capture) -> None:
-    for _ in range(2):
-        with orders.open(tmp_path / "outcome") as order, pytest.raises(OSError, match="the source failed"):
-            order.store(zhit.Stream(broken_source()))
+def test_a_rollback_after_a_caught_error_raises(orders: Any, tmp_path: Path) -> None:
+    with pytest.raises(zhit.Lost, match=ROLLBACK), orders.open(tmp_path / "outcome") as order, contextlib.suppress(OSError):
+        order.store(zhit.Stream(broken_source()))
     eventually("the server rolls back", (tmp_path / "rolled-back").exists)
-    assert warnings_in(capsys) == ["[rolled-back]"]
 
 
-def test_a_rollback_after_a_cancelled_task_warns(orders: Any, tmp_path: Path, capsys: Capture) -> None:
+def test_a_rollback_after_a_cancelled_task_raises(orders: Any, tmp_path: Path) -> None:
     async def order() -> None:
         async with orders.options(progress=lambda *_: task.cancel()).open(tmp_path / "outcome") as order:
             task = asyncio.ensure_future(order.hang())
             await asyncio.wait([task])
 
-    asyncio.run(order())
+    with pytest.raises(zhit.Lost, match=ROLLBACK):
+        asyncio.run(order())
     eventually("the server rolls back", (tmp_path / "rolled-back").exists)
-    assert warnings_in(capsys) == ["[rolled-back]"]
 
 
-def test_a_caller_that_knows_or_has_nothing_to_lose_is_not_warned(orders: Any, tmp_path: Path, capsys: Capture) -> None:
+def test_a_caller_that_knows_or_has_nothing_to_lose_gets_no_second_error(orders: Any, tmp_path: Path) -> None:
     with orders.open(tmp_path / "outcome") as order, pytest.raises(zhit.Lost):
         order.crash()
     with pytest.raises(OSError, match="the source failed"), orders.open(tmp_path / "outcome") as order:
         order.store(zhit.Stream(broken_source()))
     with zhit.Pool("orders:Plain", in_process=True).open() as plain, pytest.raises(OSError, match="the source failed"):
         plain.store(zhit.Stream(broken_source()))
-    assert warnings_in(capsys) == []
 
 
 @pytest.mark.needs("c++")
 class TestDestructors:
-    def test_the_block_waits_for_an_unsent_release(self, documents: Any, tmp_path: Path, capsys: Capture) -> None:
+    def test_the_block_waits_for_a_handle_that_it_still_holds(self, documents: Any, tmp_path: Path) -> None:
+        with documents.open() as library:
+            _held = library.load(str(tmp_path / "slow"))
+        assert (tmp_path / "slow").read_text() == "saved"
+
+    def test_the_block_waits_for_an_unsent_release(self, documents: Any, tmp_path: Path) -> None:
         with documents.open() as library, library.load(str(tmp_path / "slow")):
             pass
-        assert ((tmp_path / "slow").read_text(), warnings_in(capsys)) == ("saved", [])
+        assert (tmp_path / "slow").read_text() == "saved"
 
-    def test_a_crash_warns_once(self, documents: Any, capsys: Capture) -> None:
-        for _ in range(2):
-            with documents.open() as library, library.load("crash"):
-                pass
-        assert warnings_in(capsys) == ["[destructor-failed]"]
+    def test_a_crash_raises(self, documents: Any) -> None:
+        with pytest.raises(zhit.Lost), documents.open() as library:
+            library.load("crash")
 
-    def test_a_crash_warns_with_asyncio(self, documents: Any, capsys: Capture) -> None:
+    def test_a_crash_raises_with_asyncio(self, documents: Any) -> None:
         async def load() -> None:
-            async with documents.open() as library, await library.load("crash"):
-                pass
+            async with documents.open() as library:
+                await library.load("crash")
 
-        asyncio.run(load())
-        assert warnings_in(capsys) == ["[destructor-failed]"]
+        with pytest.raises(zhit.Lost):
+            asyncio.run(load())
 
-    def test_a_call_that_cannot_be_encoded_leaves_the_release_unsent(self, documents: Any, capsys: Capture) -> None:
-        with documents.open() as library:
+    def test_a_call_that_cannot_be_encoded_leaves_the_release_unsent(self, documents: Any) -> None:
+        with pytest.raises(zhit.Lost), documents.open() as library:
             with library.load("crash"):
                 pass
             with pytest.raises(TypeError, match="cannot send"):
                 library.take(object())
-        assert warnings_in(capsys) == ["[destructor-failed]"]
 
-    def test_other_blocks_do_not_wait(self, documents: Any, capsys: Capture) -> None:
-        """A block that waited would notice the crash."""
-        with documents.open() as library:
-            with library.load(os.devnull):
-                pass
-            library.load("crash")
+    def test_the_blocks_own_error_is_not_masked(self, documents: Any) -> None:
         with pytest.raises(KeyError), documents.open() as library, library.load("crash"):
             raise KeyError
         with documents.open() as library, library.load(os.devnull), pytest.raises(zhit.Lost):
             library.crash()
-        assert warnings_in(capsys) == []
 
-    def test_the_block_does_not_queue_behind_another_thread(self, documents: Any, tmp_path: Path, capsys: Capture) -> None:
+    def test_the_block_neither_waits_nor_raises_after_a_timeout(self, documents: Any, tmp_path: Path) -> None:
+        """A block that waited would notice the crash."""
+        for seconds in limits(0.2):
+            with contextlib.suppress(zhit.Timeout), documents.options(timeout=seconds).open() as library:
+                _held = library.load("crash")
+                with pytest.raises(zhit.Timeout):
+                    library.hang(str(tmp_path / "began"))
+                break
+        (tmp_path / "began").unlink(missing_ok=True)
+
+    def test_the_block_does_not_queue_behind_another_thread(self, documents: Any, tmp_path: Path) -> None:
         def hang() -> None:
             with contextlib.suppress(zhit.Lost):
                 library.hang(str(tmp_path / "began"))
@@ -169,14 +162,17 @@ class TestDestructors:
             eventually("the call runs", (tmp_path / "began").exists)
         thread.join()
         (tmp_path / "began").unlink()
-        assert warnings_in(capsys) == ["[destructor-failed]"]
 
-    def test_an_idle_hit_has_destroyed_its_objects(self, capsys: Capture) -> None:
+    def test_an_idle_hit_has_destroyed_its_objects(self) -> None:
         for seconds in limits(0.2):
-            with Site() as site, contextlib.suppress(zhit.Lost):
+            with Site() as site:
                 site.worker("--slots", "1", "--server", "--", fixtures.c(DOCUMENTS, name="documents.cpp"))
                 address = site.listener("--wait", "60s", "--idle", f"{seconds}s")
-                with zhit.Pool(address=address).open() as library, library.load(str(site.folder / "report")):
+                with contextlib.ExitStack() as block:
+                    try:
+                        library = block.enter_context(zhit.Pool(address=address).open())
+                        _held = library.load(str(site.folder / "report"))
+                    except zhit.Lost:  # On a slow machine, the Hit was idle between these calls.
+                        continue
                     eventually("the Hit has ended", (site.folder / "report").exists)
                 break
-        assert warnings_in(capsys) == []

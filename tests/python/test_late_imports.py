@@ -270,6 +270,26 @@ def test_a_fork_waits_for_a_late_import(site, cause):
     equal(run(site, FORK, cause), "SSLError AddressValueError\n")
 
 
+def test_a_tcp_hit_imports_nothing_that_a_fork_would_not_wait_for(site):
+    source = """
+import asyncio, contextlib, sys, zhit
+from zhit import client
+
+class Finder:
+    def find_spec(self, name, *_):
+        if not client._importing._is_owned():
+            print(name)
+
+async def connect():
+    sys.meta_path.insert(0, Finder())
+    with contextlib.suppress(OSError):
+        await client.AsyncHit("tcp://localhost:1").connect()
+
+asyncio.run(connect())
+"""
+    equal(run(site, source), "")
+
+
 @pytest.mark.modes("program", "children")
 @pytest.mark.parametrize(
     "user",

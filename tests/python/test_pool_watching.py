@@ -194,11 +194,11 @@ def test_errors_about_files_name_stream_and_into(here, pickle):
             list(lib.lines(zhit.Stream(file)))
 
 
-def test_into_warns_once_of_returned_bytes(here, capsys):
+def test_into_refuses_returned_bytes(here):
     with zhit.Pool("lib:Lib", in_process=True).open() as lib:
         lib.rows(zhit.Into(io.BytesIO()))
-        assert [lib.export(zhit.Into(io.BytesIO())) for _ in range(2)] == [b"data"] * 2
-    assert capsys.readouterr().err.count("stays empty") == 1
+        with pytest.raises(TypeError, match="export returned its bytes instead of yielding them"):
+            lib.export(zhit.Into(io.BytesIO()))
 
 
 ENGINE = """

@@ -1,122 +1,211 @@
-"""After `Busy`, a raw request rewinds a plain file. Sending any other used source again gives a warning."""
+"""After `Busy`, a stream is unread. A source that a failed request has read is refused until it is rewound."""
 
 import asyncio
-import gzip
 import io
 import os
+import socket
+import struct
 import sys
-import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import zhit
 from support import equal, equal_bytes, raises
-from zhit import client
 
-DATA = os.urandom(1_000_000)
+DATA = b"data" + os.urandom(1_000_000)
+
+SERVER = """
+import zhit
+
+def answer(_, request):
+    if request.startswith(b"fail"):
+        raise ValueError("on purpose")
+    return request
+
+zhit.serve(lambda: None, answer)
+"""
+
+STORE = """
+import os
+
+class Store:
+    def store(self, stream, fails=None):
+        data = stream.read()
+        if fails == "crash":
+            os._exit(1)
+        if fails:
+            raise OSError("the disk is full")
+        return len(data)
+"""
 
 
-class Forwarding:
-    """Like the uploads of Django and Flask."""
+class Copying:
+    """Has a position, like the uploads of Django and Flask."""
 
-    def __init__(self, file):
-        self.file = file
-
-    def __getattr__(self, name):
-        return getattr(self.file, name)
-
-
-class Copying(Forwarding):
     copy = b""
+
+    def __init__(self, data):
+        self.file = io.BytesIO(data)
+        self.tell, self.seek = self.file.tell, self.file.seek
 
     def read(self, size=-1):
         self.copy += (piece := self.file.read(size))
         return piece
 
 
-class Live:
-    def __init__(self):
-        self.read = lambda size: bytes(size)
+class AsyncFile:
+    """Like a file of aiofiles."""
+
+    def __init__(self, data):
+        self.file = io.BytesIO(data)
+        self.seek = self.file.seek
+
+    async def read(self, size):
+        return self.file.read(size)
+
+    async def tell(self):
+        return self.file.tell()
 
 
-async def feed():
-    while True:
-        yield DATA
+def pieces(data):
+    yield data[:10]
+    yield data[10:]
+
+
+async def async_pieces(data):
+    for piece in pieces(data):
+        yield piece
+
+
+@pytest.fixture(scope="module")
+def echo(shared_site):
+    shared_site.worker("--pool", "echo", "--server", "--", sys.executable, shared_site.write("echo.py", SERVER))
+    return shared_site.listener("--pool", "echo", "--wait", "60s")
 
 
 @pytest.fixture(scope="module")
 def busy(shared_site):
-    return str(shared_site.folder / shared_site.listener("--wait", "20ms"))
+    return shared_site.listener("--pool", "unserved", "--wait", "20ms", address="busy.sock")
 
 
-@pytest.fixture(autouse=True)
-def no_earlier_warning(monkeypatch):
-    monkeypatch.setattr(client, "_warned", set(), raising=False)
+@pytest.fixture
+def loop():
+    """`asyncio.run` would close the asynchronous generators."""
+    yield (loop := asyncio.new_event_loop())
+    loop.run_until_complete(loop.shutdown_asyncgens())
+    loop.close()
 
 
-def refuse(address, source):
-    with raises(zhit.Busy), zhit.Hit(address) as hit:
-        hit.ask(source)
-
-
-def refuse_async(address, source):
-    async def ask():
+@pytest.fixture
+def ask(loop):
+    async def ask_async(address, source):
         async with zhit.AsyncHit(address) as hit:
-            await hit.ask(source)
+            return await hit.ask(source)
 
+    def ask(address, source, is_async=False):
+        if is_async:
+            return loop.run_until_complete(ask_async(address, source))
+        with zhit.Hit(address) as hit:
+            return hit.ask(source)
+
+    return ask
+
+
+SOURCES = [(Copying, False), (pieces, False), (Copying, True), (AsyncFile, True), (async_pieces, True)]
+
+
+@pytest.mark.parametrize(("create", "is_async"), SOURCES)
+def test_a_retry_after_busy_sends_everything(ask, busy, echo, create, is_async):
+    source = create(DATA)
     with raises(zhit.Busy):
-        asyncio.run(ask())
+        ask(busy, source, is_async)
+    equal(getattr(source, "copy", b""), b"")
+    equal_bytes(ask(echo, source, is_async), DATA)
 
 
-@pytest.mark.parametrize("send", [refuse, refuse_async])
-@pytest.mark.parametrize("create", [io.BytesIO, tempfile.TemporaryFile, tempfile.NamedTemporaryFile, tempfile.SpooledTemporaryFile])
-def test_a_plain_file_returns_to_where_it_was(busy, capsys, create, send):
-    with create() as file:
-        file.write(b"head" + DATA)
-        file.seek(len(b"head"))
-        for source in (file, file, Forwarding(file)):
-            send(busy, source)
-        equal_bytes(file.read(), DATA)
-    equal(capsys.readouterr().err, "")
+@pytest.mark.parametrize(("create", "is_async"), SOURCES)
+def test_a_stream_fails_over_from_a_busy_listener(ask, busy, echo, monkeypatch, create, is_async):
+    monkeypatch.setattr(zhit.client, "_addresses", lambda _: [echo, busy])
+    equal_bytes(ask("both", create(DATA), is_async), DATA)
 
 
-def test_a_wrapper_with_its_own_read_is_not_moved(busy):
-    refuse(busy, source := Copying(io.BytesIO(DATA)))
-    source.read()
-    equal_bytes(source.copy, DATA)
-
-
-@pytest.mark.parametrize(
-    ("send", "create"),
-    [(refuse, lambda: (DATA for _ in range(9))), (refuse, lambda: Copying(io.BytesIO(DATA))), (refuse, Live), (refuse_async, feed)],
-)
-def test_a_used_source_warns_once(busy, capsys, send, create):
-    send(busy, source := create())
-    equal(capsys.readouterr().err, "")
-    send(busy, source)
-    send(busy, source)
-    equal(capsys.readouterr().err.count("[upload-resent]\n"), 1)
-
-
-def test_a_source_that_starts_again_does_not_warn(busy, capsys):
-    packed, pieces = gzip.GzipFile(fileobj=io.BytesIO(gzip.compress(DATA, 0))), [DATA]
+@pytest.mark.parametrize(("create", "is_async"), SOURCES)
+def test_a_source_that_a_failed_request_read_is_refused_until_it_is_rewound(ask, echo, create, is_async):
+    source = create(b"fail" + DATA)
+    with raises(zhit.Failed):
+        ask(echo, source, is_async)
     for _ in range(2):
-        packed.seek(0)
-        refuse(busy, packed)
-        refuse(busy, pieces)
-        refuse(busy, memoryview(bytearray(DATA)))
-    equal(capsys.readouterr().err, "")
+        with raises(ValueError, "a request that failed has read from it"):
+            ask(echo, source, is_async)
+    if hasattr(source, "seek"):
+        source.seek(len(b"fail"))
+        equal_bytes(ask(echo, source, is_async), DATA)
 
 
-RESEND = """
-import contextlib, sys, zhit
-pieces = (b"piece" for _ in range(9))
-for _ in range(2):
-    with contextlib.suppress(zhit.Busy), zhit.Hit(sys.argv[1]) as hit:
-        hit.ask(pieces)
-"""
+def test_a_growing_file_may_be_sent_again_after_a_success(ask, echo, tmp_path):
+    with open(tmp_path / "log", "wb", buffering=0) as log, open(tmp_path / "log", "rb") as tail:
+        for line in b"one", b"", b"three":
+            log.write(line)
+            equal(ask(echo, tail), line)
 
 
-@pytest.mark.parametrize(("rules", "count"), [("error", 1), ("error, ignore:upload-resent", 0)])
-def test_the_warning_is_never_fatal_and_can_be_silenced(site, busy, rules, count):
-    site.run(sys.executable, "-W", "error", "-c", RESEND, busy, env={"ZHIT_WARNINGS": rules})
-    equal(site.log("run").count("[upload-resent]"), count)
+@pytest.mark.modes("program", "children")
+@pytest.mark.parametrize(("fails", "error"), [("crash", zhit.Lost), ("raise", OSError)])
+def test_a_stream_argument_is_refused_after_a_failed_call(here, fails, error):
+    here.write("store.py", STORE)
+    with zhit.Pool("store:Store", wait=60) as pool:
+        with raises(error):
+            pool.call("store", zhit.Stream(file := io.BytesIO(DATA)), fails)
+        with raises(ValueError, "a request that failed has read from it"):
+            pool.call("store", zhit.Stream(file))
+        with raises(ValueError, "a request that failed has read from it"):
+            asyncio.run(pool.call_async("store", zhit.Stream(file)))
+        file.seek(0)
+        equal(pool.call("store", zhit.Stream(file)), len(DATA))
+
+
+def frame(kind, payload=b""):
+    return struct.pack(">cI", kind, len(payload)) + payload
+
+
+def ending(code):
+    return frame(b"X", struct.pack(">IQQ", code, 0, 0) + b"refused")
+
+
+def play(server, *connections):
+    """Each connection is a list of what to expect, and what to send then."""
+    for steps in connections:
+        connection, _ = server.accept()
+        with connection, connection.makefile("rb") as received:
+            for expected, answer in steps:
+                equal(received.read(len(expected)), expected)
+                connection.sendall(answer)
+            equal(received.read(), b"")
+
+
+ANNOUNCE, REQUEST = frame(b"H", b"announce=1"), frame(b"D", b"tea") + frame(b"E")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("connections", "outcome"),
+    [
+        ([[(ANNOUNCE, ending(2))], [(REQUEST, frame(b"E", b"ok"))]], b"ok"),
+        ([[(ANNOUNCE, ending(2))], [(REQUEST, ending(5))]], zhit.Lost),
+        ([[(ANNOUNCE, frame(b"G")), (REQUEST, ending(5))]], zhit.Lost),
+        ([[(ANNOUNCE, frame(b"G") + ending(5))]], zhit.Busy),
+    ],
+    ids=["old-listener", "busy-old-listener", "busy-after-a-read", "busy-before-a-read"],
+)
+def test_busy_means_that_nothing_was_read(ask, connections, outcome, is_async):
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
+        server.settimeout(60)
+        played = threads.submit(play, server, *connections)
+        address, source = f"tcp://127.0.0.1:{server.getsockname()[1]}", io.BytesIO(b"tea")
+        if isinstance(outcome, bytes):
+            equal(ask(address, source, is_async), outcome)
+        else:
+            with raises(outcome):
+                ask(address, source, is_async)
+        played.result()
+    equal(source.tell() == 0, outcome is zhit.Busy)

@@ -162,7 +162,7 @@ def test_an_asynchronous_wrapper_repeats_short_writes(pool):
 
 @pytest.mark.modes("program")
 @pytest.mark.parametrize("drain", [False, True, None])
-def test_a_writer_of_asyncio_waits_or_warns(pool, capsys, drain):
+def test_a_writer_of_asyncio_waits_unless_told_not_to(pool, drain):
     pieces, sizes = 200, []
 
     async def main():
@@ -175,13 +175,12 @@ def test_a_writer_of_asyncio_waits_or_warns(pool, capsys, drain):
                 await asyncio.sleep(0)
 
         call = pool.call_async("zeros", pieces, zhit.Into(writer, drain=drain))
-        await asyncio.gather(call, read()) if drain else (await call, await read())
+        await asyncio.gather(call, read()) if drain is not False else (await call, await read())
         writer.close()
         other.close()
 
     asyncio.run(main())
-    equal(max(sizes) < 1 << 20, bool(drain))
-    equal("drain=True" in capsys.readouterr().err, drain is None)
+    equal(max(sizes) < 1 << 20, drain is not False)
 
 
 @pytest.mark.modes("program")
@@ -190,23 +189,6 @@ def test_drain_needs_its_method_and_asyncio(pool):
         zhit.Into(io.BytesIO(), drain=True)
     with raises(TypeError, "call_async"):
         pool.call("zeros", 1, zhit.Into(types.SimpleNamespace(write=len, drain=None), drain=True))
-
-
-@pytest.mark.modes("program")
-def test_a_transport_without_a_size_fails_no_call(pool):
-    class Transport(asyncio.WriteTransport):
-        def write(self, data):
-            file.write(data)
-
-        def is_closing(self):
-            return True
-
-    async def main():
-        await pool.call_async("zeros", 2, zhit.Into(asyncio.StreamWriter(Transport(), None, None, asyncio.get_running_loop())))
-
-    file = io.BytesIO()
-    asyncio.run(main())
-    assert file.getvalue() == bytes(2 * 65_536)
 
 
 def test_the_thread_that_reads_may_flush_while_another_one_writes():

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+import socket
 import ssl
 import sys
 import time
@@ -168,3 +169,34 @@ def test_only_the_newest_credentials_stay_loaded(address, files, monkeypatch, tm
     cas = [shutil.copy(files["ca"], tmp_path / f"{number}.pem") for number in range(3)]
     resumed = [resumes(address, certificate=files["certificate"], ca=cas[number]) for number in (0, 1, 2, 1, 0)]
     assert resumed == [False, False, False, True, False]
+
+
+def test_a_fork_waits_for_openssl_but_not_for_the_network(address, files, monkeypatch):
+    """A child would inherit any lock of OpenSSL that another thread holds."""
+    delays_forks = {}
+
+    def note(owner, name):
+        function = getattr(owner, name)
+
+        def noting(*args, **kwargs):
+            delays_forks.setdefault(name, set()).add(client._importing._is_owned())
+            return function(*args, **kwargs)
+
+        monkeypatch.setattr(owner, name, noting)
+
+    locking = {ssl.SSLContext: ("load_verify_locations", "load_cert_chain", "wrap_socket"), ssl.SSLSocket: ("do_handshake", "recv")}
+    for owner, names in {**locking, zhit.Hit: ("_wait",), socket: ("getaddrinfo",)}.items():
+        for name in names:
+            note(owner, name)
+    resumes(address, **files)
+    assert delays_forks.pop("_wait", {False}) == delays_forks.pop("getaddrinfo") == {False}
+    assert delays_forks == {name: {True} for names in locking.values() for name in names}
+
+
+@pytest.mark.parametrize("create", [zhit.Hit, zhit.AsyncHit, lambda address, **files: zhit.Pool(address=address, **files)])
+@pytest.mark.parametrize("option", ["certificate", "ca"])
+def test_credentials_are_refused_beside_a_plain_address_and_as_text(address, files, create, option):
+    with pytest.raises(ValueError, match=r"tcp://127\.0\.0\.1:1: it is not encrypted"):
+        create(f"{address},tcp://127.0.0.1:1", **{option: files[option]})
+    with pytest.raises(ValueError, match=f"^cannot use {option}: it contains PEM text; save that in a file, and pass its path$"):
+        create(address, **{option: Path(files["certificate"]).read_text()})

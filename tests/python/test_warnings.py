@@ -41,8 +41,8 @@ def shown():
         print("raised", str(error).rpartition(" ")[2])
 """
 
-UNENCRYPTED = "zhit.Pool('work:Work', address='nowhere.sock', ca='work.py')"
-LINE = "zhit: warning: the pool of work:Work ignores certificate and ca, and encrypts nothing, because its address lacks tls://"
+IGNORED_OPTION = "zhit.Pool('work:Work', address='nowhere.sock', max_waiting=1)"
+LINE = "zhit: warning: the pool of work:Work ignores max_waiting, because it has an address; pass these flags to zhit serve"
 
 
 @pytest.fixture(autouse=True)
@@ -72,17 +72,17 @@ def test_the_manual_lists_each_name_once():
 
 @pytest.mark.parametrize("rules", ["", "ignore:stray-copy", "ignore:of-a-later-release"])
 def test_the_name_follows_the_text(site, rules):
-    run(site, rules, f"{UNENCRYPTED}; {UNENCRYPTED}", code=0)
-    equal(site.log("run"), f"{LINE} [unencrypted-address]\n")
+    run(site, rules, f"{IGNORED_OPTION}; {IGNORED_OPTION}", code=0)
+    equal(site.log("run"), f"{LINE} [ignored-with-address]\n")
 
 
-@pytest.mark.parametrize("rules", ["ignore:unencrypted-address", "ignore:stray-copy, ignore:unencrypted-address ,error,"])
+@pytest.mark.parametrize("rules", ["ignore:ignored-with-address", "ignore:stray-copy, ignore:ignored-with-address ,error,"])
 def test_an_ignored_warning_is_neither_printed_nor_an_error(site, rules):
-    run(site, rules, UNENCRYPTED, code=0)
+    run(site, rules, IGNORED_OPTION, code=0)
     equal(site.log("run"), "")
 
 
-@pytest.mark.parametrize("source", [UNENCRYPTED, "zhit.Executor(1)", "from zhit import host; host.main(['work:Work'])"])
+@pytest.mark.parametrize("source", [IGNORED_OPTION, "zhit.Executor(1)", "from zhit import host; host.main(['work:Work'])"])
 def test_an_invalid_rule_is_named(site, source):
     run(site, "error,ignore", source, code=1)
     assert "ValueError: cannot use 'ignore' in ZHIT_WARNINGS: write error, ignore:NAME" in site.log("run"), site.log("run")
@@ -90,14 +90,16 @@ def test_an_invalid_rule_is_named(site, source):
 
 @pytest.mark.modes("program", "python39", "python314")
 def test_an_error_is_raised_each_time_and_fails_the_program_although_it_is_caught(site):
-    equal(run(site, "error", f"for _ in 1, 2:\n    with shown(): {UNENCRYPTED}", code=1), ["raised [unencrypted-address]"] * 2)
+    equal(run(site, "error", f"for _ in 1, 2:\n    with shown(): {IGNORED_OPTION}", code=1), ["raised [ignored-with-address]"] * 2)
     first, last = site.log("run").splitlines()
-    equal(first, f"{LINE} [unencrypted-address]")
-    assert "the exit code is 1" in last and last.endswith("add ignore:unencrypted-address"), last
+    equal(first, f"{LINE} [ignored-with-address]")
+    assert "the exit code is 1" in last and last.endswith("add ignore:ignored-with-address"), last
 
 
 def test_one_test_fails_under_pytest(site):
-    site.write("test_it.py", f"import zhit\ndef test_bad(): {UNENCRYPTED}\ndef test_good(): zhit.Pool(dict, in_process=True).call('copy')")
+    site.write(
+        "test_it.py", f"import zhit\ndef test_bad(): {IGNORED_OPTION}\ndef test_good(): zhit.Pool(dict, in_process=True).call('copy')"
+    )
     command = sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-W", "error", "test_it.py"
     assert "2 passed" in site.run(*command)
     assert "1 failed, 1 passed" in site.run(*command, code=1, env={"ZHIT_WARNINGS": "error"})
@@ -149,7 +151,7 @@ def use(method, *args):
         zhit.Pool('work:Work').call(method, *args)
 
 with contextlib.suppress(RuntimeError):
-    {UNENCRYPTED}
+    {IGNORED_OPTION}
 for args in ('pool',), ('shut', io.BytesIO()):
     child = multiprocessing.get_context('fork').Process(target=use, args=args)
     child.start()

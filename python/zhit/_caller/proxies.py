@@ -123,7 +123,6 @@ class NativeHandle(Proxy):
     def __exit__(self, *_: object) -> None:
         if self._release is not None:
             set_slot(self, "_release", None)
-            self._caller.on_explicit_release(self._number)
 
     async def __aenter__(self) -> Self:
         return self
