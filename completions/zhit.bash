@@ -304,7 +304,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__check)
-            opts="-v -h -V --cluster --host --key --layout --verbose --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --format --json --no-strict --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

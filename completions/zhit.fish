@@ -458,6 +458,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to pr
 json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l json -d 'Short for --format json'
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l no-strict -d 'Exit with 0 even if a worker or listener would refuse to start'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

@@ -25,6 +25,7 @@ mod metrics;
 mod mistakes;
 mod orders;
 mod ping;
+mod refusals;
 mod resolve;
 pub mod roles;
 mod serve;
@@ -315,7 +316,11 @@ enum CommandArgs {
     /// Check a layout file and show what it would change
     ///
     /// zhit checks every cluster in FILE, and compares FILE with the current layout. Without FILE, it checks the
-    /// current layout. The exit code is 0 if the file is valid, and 2 otherwise.
+    /// current layout. The exit code is 2 if the file is invalid, and 3 if a worker or listener would refuse to start.
+    ///
+    /// On any machine, zhit finds unsafe reuse, and TCP ports without TLS or `insecure`. On a host of the layout, it
+    /// also checks the key, the certificates, the groups of sockets and the paths of sandboxes, so run it in the
+    /// workers' directory and environment.
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///

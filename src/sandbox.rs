@@ -2,6 +2,7 @@
 //! process a private directory. `os/confinement.rs` makes the kernel enforce it.
 
 mod doubts;
+mod exposure;
 mod paths;
 mod resolved;
 mod sqlite;
@@ -21,6 +22,7 @@ use rustix::fs::{Access, access};
 use tracing::warn;
 use zhit_core::text::SANDBOX_HINT;
 
+pub use self::exposure::{OwnFiles, check_exposure};
 use self::paths::Link;
 use self::resolved::Resolved;
 use self::sqlite::ReservedNumber;
@@ -36,6 +38,15 @@ const VARIABLES: [&str; 3] = ["PATH", "LANG", "TZ"];
 
 /// The default location of the private directories. Unlike /tmp, it is on disk, so files stored there use no memory.
 const ON_DISK: &str = "/var/tmp";
+
+/// The directory below which every worker of this environment creates its private directories.
+fn parent_of_homes() -> PathBuf {
+    if std::env::var_os("TMPDIR").is_none() && access(ON_DISK, Access::WRITE_OK).is_ok() {
+        ON_DISK.into()
+    } else {
+        std::env::temp_dir()
+    }
+}
 
 /// The sandbox of a worker.
 #[derive(Debug)]
@@ -96,7 +107,8 @@ impl Sandbox {
     /// Prepares the sandbox of this handler, and warns of probable mistakes. `runtime`: the runtime directory.
     ///
     /// # Errors
-    /// If this system cannot enforce it, or a path of `--allow-home` is unusable.
+    /// If this system cannot enforce it, a path of `--allow-home` is unusable, or the sandbox would reach zhit's own
+    /// files.
     pub fn new(
         allowed: &Allowed,
         handler: &Handler,
@@ -112,12 +124,13 @@ impl Sandbox {
             );
         }
         let in_home = allowed.names_in_home(&user_home)?;
-        let is_on_disk = std::env::var_os("TMPDIR").is_none() && access(ON_DISK, Access::WRITE_OK).is_ok();
-        let parent = if is_on_disk {
-            ON_DISK.into()
-        } else {
-            std::env::temp_dir()
+        let own = OwnFiles {
+            key: place.key.as_ref().map(|(file, _)| file.as_path()),
+            runtime: runtime.path(),
+            layout: place.layout_file(),
         };
+        check_exposure(allowed, own)?;
+        let parent = parent_of_homes();
         let base = parent
             .canonicalize()
             .and_then(|parent| Ok((with_space(runtime, || TemporaryBase::for_sandboxes(&parent))?, parent)));
@@ -125,7 +138,6 @@ impl Sandbox {
             let parent = parent.display();
             format!("cannot create the sandbox's directory in {parent}: {error}; set TMPDIR to a writable directory")
         })?;
-        let base = Arc::new(base);
         let home_fd = if sqlite::may_redirect(allowed) {
             ReservedNumber::new().ok()
         } else {
@@ -138,13 +150,13 @@ impl Sandbox {
             user_home,
             in_home,
             parent,
-            base: Mutex::new(Arc::clone(&base)),
+            base: Mutex::new(Arc::new(base)),
             homes: AtomicU64::new(0),
             home_fd,
             has_advised: Once::new(),
         };
         sandbox.check_links()?;
-        for doubt in doubts::of(&sandbox, handler, place, runtime.path(), base.path()) {
+        for doubt in doubts::of(&sandbox, handler) {
             // `zhit client --local` has no log.
             if tracing::dispatcher::has_been_set() {
                 warn!("{doubt}");

@@ -20,5 +20,5 @@ mod stream;
 pub use accepting::Acceptor;
 pub use caller::{Caller, ending, failure, keep_tail};
 pub use leaving::LeavingConnection;
-pub use listen::{ListenError, Listening, own_address};
+pub use listen::{ListenError, Listening, is_group, own_address};
 pub use stream::{ReadBuffer, Source, Stream, copy_first_bytes, discard_input, take_first_bytes};

@@ -6,12 +6,10 @@ use clap::Args;
 use serde_json::json;
 use zhit_core::text::human::count;
 
-use super::find::find_key;
 use super::flags::JsonArgs;
 use super::roles::CheckOptions;
-use super::{settings, shell, texts, values};
+use super::{refusals, settings, shell, texts, values};
 use crate::layout::{self, Layout, PlaceInCluster};
-use crate::listener::{TlsFiles, check_tls_files};
 use crate::term::Format;
 
 #[derive(Debug, Args)]
@@ -23,25 +21,31 @@ pub(super) struct CheckArgs {
     #[arg(
         help = "How to print the result [default: text]",
         long_help = "How to print the result [default: text]\n\nThe JSON object has the keys kind (check), file, hosts, pools and guests \
-                     (counts), current (the file of the current layout), changes (a list of strings) and broker_outdated. Without \
-                     a current layout, current and changes are null. If FILE is invalid, zhit only prints the error to stderr."
+                     (counts), current (the file of the current layout), changes (a list of strings), broker_outdated and \
+                     refusals (a list of strings that say what would not start). Without a current layout, current and changes are \
+                     null. If FILE is invalid, zhit only prints the error to stderr."
     )]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = values::choice::<Format>())]
     format: Format,
     #[command(flatten)]
     json: JsonArgs,
+    /// Exit with 0 even if a worker or listener would refuse to start
+    ///
+    /// Use it if this host doesn't run those processes, or if their flags override the layout.
+    #[arg(long)]
+    no_strict: bool,
 }
 
 /// `now` is the current layout, and `cluster` and `key` are the values of `--cluster` and `--key`.
 pub(super) fn options(
     place: PlaceInCluster,
-    CheckArgs { file, format, json }: &CheckArgs,
+    args: &CheckArgs,
     now: Layout,
     cluster: Option<String>,
     key: Option<&Path>,
 ) -> Result<CheckOptions, String> {
-    let is_current = file.is_none();
-    let file = match (file, &place.layout) {
+    let is_current = args.file.is_none();
+    let file = match (&args.file, &place.layout) {
         (Some(file), _) => file,
         (None, Some(file)) if file.is_file() => file,
         (None, Some(_)) => return Err("cannot read the layout twice from a pipe: name it as FILE instead".to_owned()),
@@ -50,14 +54,17 @@ pub(super) fn options(
     let name = layout::name_of(file);
     let check = |layout: &Layout| {
         settings::check_layout(layout)?;
-        layout::check_workers_start(layout)?;
+        layout::check_writable_paths(layout)?;
         let mut doubts = shell::check(layout, &place.host)?;
         doubts.extend(layout::sample_keys(layout));
         doubts.extend(layout::odd_modes(layout));
         doubts.extend(layout::odd_programs(layout));
+        doubts.extend(layout::failing_on_stderr(layout));
         Ok(doubts)
     };
-    let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file, "correct the path")?, check)?;
+    let text = layout::read_file(file, "correct the path")?;
+    let (layouts, doubts) = layout::parse_checked(&name, &text, check)?;
+    let (_, mut refusals) = layout::parse_checked(&name, &text, |layout| Ok(layout::unsafe_pools(layout)))?;
     for doubt in doubts {
         crate::term::note(&format_args!("check: {doubt}"));
     }
@@ -69,46 +76,20 @@ pub(super) fn options(
         vec![layout::choose(&name, layouts, cluster.as_deref())?]
     };
     // A new file will be installed in place of the current one.
-    let directory = place.layout_file().unwrap_or(file).parent().unwrap_or(Path::new(""));
+    let installed = place.layout_file().unwrap_or(file);
     for layout in &next {
-        for problem in unusable_files(layout, &place, key, directory) {
-            crate::term::note(&format_args!("check: {problem}"));
-        }
+        refusals.extend(refusals::on_this_host(layout, &place, key, installed));
     }
     Ok(CheckOptions {
         next,
         file: name,
         is_current,
-        format: json.choose(Format::Json, *format),
+        format: args.json.choose(Format::Json, args.format),
+        refusals,
+        is_strict: !args.no_strict,
         place,
         now,
     })
-}
-
-/// Describes the key and TLS files that would keep this host's processes from starting with `layout`. `key` is the
-/// value of `--key`, and relative paths begin in `directory`.
-fn unusable_files(layout: &Layout, place: &PlaceInCluster, key: Option<&Path>, directory: &Path) -> Vec<String> {
-    let given = place.is_given.then(|| place.host.clone());
-    let host = layout::identify(&layout.cluster, given, layout, false).host;
-    let is_listed = layout.hosts.contains_key(&host);
-    // Operators also check layouts on their own machines, which need none of these files.
-    if !is_listed && !layout.entries().is_empty() {
-        return Vec::new();
-    }
-    let mut problems = Vec::from_iter(find_key(key, true, &host, layout).err());
-    for (name, pool) in &layout.pools {
-        let files = pool.listen.clone().and_then(|listen| listen.below(directory).tls);
-        if let Some([certificate, key, clients]) = files
-            && let Err(why) = check_tls_files(&TlsFiles {
-                certificate,
-                key,
-                clients,
-            })
-        {
-            problems.push(format!("the listener of pool {name} cannot start on {host}: {why}"));
-        }
-    }
-    problems
 }
 
 /// Formats the result for a valid file. `is_outdated` is set if this host's broker is not using the current layout.
@@ -120,6 +101,8 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         is_current,
         next,
         format,
+        refusals,
+        ..
     } = options;
     let total = |of: fn(&Layout) -> usize| next.iter().map(of).sum::<usize>() as u64;
     let hosts = total(|layout| layout.entries().len());
@@ -131,7 +114,7 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         let object = json!({
             "kind": "check", "file": file, "hosts": hosts, "pools": pools, "guests": guests, "current": current,
             "changes": current.is_some().then_some(changes),
-            "broker_outdated": current.is_some() && is_outdated,
+            "broker_outdated": current.is_some() && is_outdated, "refusals": refusals,
         });
         return crate::term::json::line(&object).trim_end().to_owned();
     }

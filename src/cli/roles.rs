@@ -56,6 +56,10 @@ pub struct CheckOptions {
     pub next: Vec<Layout>,
     /// The output format.
     pub format: Format,
+    /// Why workers or listeners would not start with these layouts.
+    pub refusals: Vec<String>,
+    /// Whether a refusal fails the check.
+    pub is_strict: bool,
 }
 
 /// Runs a command on its own thread, prints its error, and returns its exit code. The main thread handles signals.
@@ -326,7 +330,18 @@ fn check(options: &CheckOptions) -> Result<Exit, Failure> {
     let running = dir.and_then(|dir| dir.map(|dir| BrokerState::read(&dir)).transpose());
     let is_outdated =
         matches!(running, Ok(Some(Some(broker))) if broker.serves && broker.layout != options.now.digest());
-    print(&super::check::report(options, is_outdated))
+    print(&super::check::report(options, is_outdated))?;
+    for refusal in &options.refusals {
+        term::note(&format_args!("check: {refusal}"));
+    }
+    if options.refusals.is_empty() || !options.is_strict {
+        return Ok(Exit::Success);
+    }
+    term::error(
+        &"check: some processes would refuse to start; fix the problems above, or pass --no-strict if those processes \
+          don't run here or their flags override the layout",
+    );
+    Ok(Exit::Incomplete)
 }
 
 fn print(text: &str) -> Result<Exit, Failure> {

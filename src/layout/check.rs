@@ -7,7 +7,7 @@ use zhit_core::key::PublicKey;
 use super::kind::is_stored;
 use super::read::names;
 use super::reuse_doubts::{reuse_doubts, unsafe_reuse};
-use super::{Layout, Mode};
+use super::{Layout, Mode, OnStderr, ServerAddress};
 
 /// The public keys in zhit's documentation and examples.
 const SAMPLE_KEYS: [&str; 3] = [
@@ -132,24 +132,56 @@ fn keys(layout: &Layout) -> impl Iterator<Item = (&String, &PublicKey, Vec<Strin
     })
 }
 
-/// Finds a pool whose workers cannot start on any host. Only `zhit check` rejects such a layout, since its other pools
-/// still work.
+/// Finds a writable path that no sandbox accepts. Only `zhit check` rejects such a layout, since its other pools still
+/// work.
 ///
 /// # Errors
 /// The value that the workers would reject.
-pub fn check_workers_start(layout: &Layout) -> Result<(), InvalidValue> {
+pub fn check_writable_paths(layout: &Layout) -> Result<(), InvalidValue> {
     for (name, pool) in &layout.pools {
         if let Err((index, cause)) = pool.settings.allowed.check_write() {
             let keys = path(["pools", name, "allow_write", &index.to_string()]);
             return Err((keys, format!("pools.{name}.allow_write: {cause}")));
         }
+    }
+    Ok(())
+}
+
+/// Finds the pools whose workers or listeners refuse to start on every host, unless a flag permits the risk.
+pub fn unsafe_pools(layout: &Layout) -> Vec<InvalidValue> {
+    let mut found = Vec::new();
+    for (name, pool) in &layout.pools {
         let program = &pool.settings.program;
         if let Some(cause) = unsafe_reuse(&pool.handler, program) {
             let key = if program.reset.is_some() { "reset" } else { "reuse" };
-            return Err((path(["pools", name, key]), format!("pools.{name}: {cause}")));
+            found.push((path(["pools", name, key]), format!("pools.{name}: {cause}")));
+        }
+        if let Some(listen) = &pool.listen
+            && let Some(address @ ServerAddress::Tcp(_)) = &listen.address
+            && listen.tls.is_none()
+            && !listen.insecure
+        {
+            let cause = format!(
+                "pools.{name}: cannot listen on {address}: without TLS, anyone who reaches the port could use the pool; add tls_cert, \
+                 tls_key and tls_clients, or insecure: true"
+            );
+            found.push((path(["pools", name, "listen"]), cause));
         }
     }
-    Ok(())
+    found
+}
+
+/// Finds the pools in which text on stderr fails a request, although the layout does not say so.
+pub fn failing_on_stderr(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
+    let pools = layout.pools.iter();
+    let pools = pools.filter(|(_, pool)| pool.handler.on_stderr() == OnStderr::FailByDefault);
+    pools.map(|(name, _)| {
+        let note = format!(
+            "pools.{name}: a request fails if the program writes to stderr, even a warning; to choose, write fail_on_stderr: true or \
+             false"
+        );
+        (path(["pools", name]), note)
+    })
 }
 
 /// Finds keys that were copied from an example.

@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::process::geteuid;
@@ -45,6 +45,11 @@ impl TemporaryBase {
     /// Like [`make`](Self::make), for sandboxes.
     pub fn for_sandboxes(parent: &Path) -> io::Result<Self> {
         Self::named(parent, SANDBOX_PREFIX)
+    }
+
+    /// The path that [`for_sandboxes`](Self::for_sandboxes) tries first.
+    pub fn path_for_sandboxes(parent: &Path) -> PathBuf {
+        parent.join(format!("{SANDBOX_PREFIX}{}", std::process::id()))
     }
 
     fn named(parent: &Path, prefix: &str) -> io::Result<Self> {

@@ -1,4 +1,4 @@
-//! Startup warnings about a sandbox that allows too much, or less than its user expects.
+//! Startup warnings about a sandbox that protects or allows less than its user expects.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -6,8 +6,8 @@ use std::io::Read as _;
 use std::path::{Component, Path, PathBuf};
 
 use super::{Sandbox, paths};
-use crate::layout::{Handler, PlaceInCluster};
-use crate::os::{config_places, path_of};
+use crate::layout::Handler;
+use crate::os::path_of;
 use crate::term::shell;
 
 /// Linux reads this much of a script's first line.
@@ -19,14 +19,8 @@ const SEARCHED_IN_HOME: [&str; 4] = [".fonts", ".local/share/fonts", ".config", 
 /// A path as the user wrote it, and its canonical form.
 type Named<'a> = (&'a PathBuf, PathBuf);
 
-/// Returns all warnings. `runtime` is the runtime directory, and `base` contains the private directories.
-pub(super) fn of(
-    sandbox: &Sandbox,
-    handler: &Handler,
-    place: &PlaceInCluster,
-    runtime: &Path,
-    base: &Path,
-) -> Vec<String> {
+/// Returns all warnings.
+pub(super) fn of(sandbox: &Sandbox, handler: &Handler) -> Vec<String> {
     let allowed = &sandbox.allowed;
     let writable = named(&allowed.write);
     let in_home = sandbox.paths_in_home();
@@ -38,17 +32,6 @@ pub(super) fn of(
             "a sandbox can send signals to all processes of its user, because this kernel is older than Linux 6.12"
                 .to_owned(),
         );
-    }
-    let mut keys: Vec<_> = place.key.iter().map(|(file, _)| file.clone()).collect();
-    keys.extend(config_places("zhit/key"));
-    keys.dedup();
-    for key in &keys {
-        doubts.extend(exposure(&open, "key", key));
-    }
-    doubts.extend(exposure(&open, "runtime directory", runtime));
-    doubts.extend(exposure(&open, "directories of other sandboxes", base));
-    if let Some(file) = place.layout_file() {
-        doubts.extend(exposure(&writable, "layout", file));
     }
     let writable: Vec<_> = writable.into_iter().map(|(_, real)| real).collect();
     for (path, real) in &chosen {
@@ -115,18 +98,6 @@ fn named(paths: &[PathBuf]) -> Vec<Named<'_>> {
         .iter()
         .filter_map(|path| Some((path, path.canonicalize().ok()?)))
         .collect()
-}
-
-/// Returns a warning if one of the `open` paths overlaps one of zhit's own files.
-fn exposure(open: &[Named<'_>], what: &str, own: &Path) -> Option<String> {
-    let own = own.canonicalize().ok()?;
-    let (path, _) = open
-        .iter()
-        .find(|(_, real)| own.starts_with(real) || real.starts_with(&own))?;
-    let (path, own) = (path.display(), own.display());
-    Some(format!(
-        "the sandbox may use {path}, and so zhit's {what} ({own}); allow a narrower path"
-    ))
 }
 
 /// Returns a warning if the sandbox cannot use an allowed path by this name. `real` is its canonical form.

@@ -403,6 +403,11 @@ fn listen_on(address: SocketAddr) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
+/// Whether a listener on this host would accept `--group` with this name or number.
+pub fn is_group(name: &str) -> bool {
+    group_id(name).is_ok()
+}
+
 /// Resolves a group name or number to a group id.
 fn group_id(name: &str) -> Result<u32, ListenError> {
     let known = Group::from_name(name).ok().flatten().map(|group| group.gid.as_raw());

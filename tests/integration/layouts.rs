@@ -123,7 +123,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     );
     let changes = check(&next, &more).code(0).quiet().text();
     assert!(changes.contains("render") && changes.contains("count"), "{changes}");
-    let ended = host.zhit(&["--cluster", "shop", "check", EXAMPLES]).run().code(0);
+    let ended = host.zhit(&["--cluster", "shop", "check", "--no-strict", EXAMPLES]).run().code(0);
     assert!(ended.text().contains("examples.yaml is valid: 2 hosts"));
     let owners = ["alpha", "beta", "web"];
     owners
@@ -468,4 +468,43 @@ fn check_refuses_a_sandbox_that_every_worker_refuses() {
     // Other commands can still use the layout.
     let client = host.zhit(&["client", "--local", "x", "--layout"]).arg(&file);
     client.run().code(0);
+}
+
+#[test]
+fn check_fails_for_each_pool_that_would_refuse_to_start() {
+    let host = Host::new();
+    let wide = format!("sandbox: true, allow_read: [{}]", host.room().join("..").display());
+    let everywhere = "hosts: {far: {address: '192.0.2.1:7420'}}\ninsecure: true\n";
+    for (keys, cause, needs_host) in [
+        ("listen: '127.0.0.1:7000'", "insecure: true", false),
+        ("framing: lines, reuse: true", "cannot reuse", false),
+        (
+            "listen: {address: a.sock, group: no-such-group}",
+            "no group no-such-group",
+            true,
+        ),
+        (&wide, "zhit's runtime directory", true),
+    ] {
+        let layout =
+            format!("cluster: default\npools:\n  a: {{handler: [cat], {keys}}}\n  b: {{handler: [cat], {keys}}}\n");
+        let check = |flags: &[&str], layout: &str| host.zhit(&[&["check", "-"], flags].concat()).stdin(layout).run();
+        let ended = check(&[], &layout).code(3).says("--no-strict");
+        assert_eq!(ended.stderr.matches(cause).count(), 2, "{ended:?}");
+        check(&["--no-strict"], &layout).code(0).says(cause);
+        let object: serde_json::Value = serde_json::from_str(&check(&["--json"], &layout).code(3).text()).unwrap();
+        assert!(object["refusals"][1].as_str().unwrap().contains(cause), "{object}");
+        check(&[], &format!("{layout}{everywhere}")).code(if needs_host { 0 } else { 3 });
+    }
+}
+
+#[test]
+fn check_notes_a_pool_that_fails_on_stderr_only_by_default() {
+    let host = Host::new();
+    let check = |keys: &str| {
+        let layout = format!("cluster: default\npools:\n  a: {{handler: [sh], request_end: 'echo {{mark}}'{keys}}}\n");
+        host.zhit(&["check", "-"]).stdin(layout).run().code(0)
+    };
+    check("").says("pools.a: a request fails if the program writes to stderr");
+    check(", fail_on_stderr: true").quiet();
+    check(", fail_on_stderr: false").quiet();
 }

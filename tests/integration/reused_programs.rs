@@ -122,8 +122,11 @@ fn misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
         ("framing: lines, reuse: false", None),
         ("framing: lines, reuse: true, max_hits: 1", None),
         ("framing: lines, reuse: true, reuse_without_marks: true", None),
-        ("request_end: '{mark}', reset: ''", None),
-        ("request_end: '{mark}', reuse: true, max_hits: 1", None),
+        ("request_end: '{mark}', reset: '', fail_on_stderr: true", None),
+        (
+            "request_end: '{mark}', reuse: true, max_hits: 1, fail_on_stderr: false",
+            None,
+        ),
         (
             "request_end: '{mark} 0', reply_end: '{mark} {status}', reuse: true",
             None,
@@ -176,9 +179,10 @@ fn workers_refuse_unsafe_reuse_although_its_layout_opens() {
         let file = write_layout(&host, &format!("handler: [cat], {keys}"));
         host.zhit(&["check", &file])
             .run()
-            .code(2)
+            .code(3)
             .says("layout.yaml:3:")
             .says(fix);
+        host.zhit(&["check", "--no-strict", &file]).run().code(0).says(fix);
         for command in [&["worker"][..], &["serve", "--pool", "default", "--listen", "app.sock"]] {
             let line = [command, &["--layout", &file]].concat();
             host.zhit(&line).run().code(2).says("cannot reuse").says(fix);

@@ -184,9 +184,9 @@ def test_without_any_safe_folder_the_error_names_remedies(site):
 
 
 @pytest.mark.needs("root", "bridges")
-def test_a_sandbox_that_may_write_to_the_spare_folder_gets_a_warning(site):
-    run_in_pod(site, "777 rw 1777", "/dev/shm")
-    assert "the sandbox may use /dev/shm, and so zhit's runtime directory" in site.log("run")
+def test_a_sandbox_that_may_write_to_the_spare_folder_is_refused(site):
+    run_in_pod(site, "777 rw 1777", "/dev/shm", code=1)
+    assert "cannot let the sandbox use /dev/shm: it would reach zhit's runtime directory" in site.log("run")
 
 
 @pytest.mark.needs("root", "bridges")

@@ -122,19 +122,38 @@ def test_allow_home_is_not_suggested_where_it_would_not_help(site, home):
         assert "HOME" not in site.log("run")
 
 
-def test_access_to_zhits_key_causes_a_warning(site):
+def test_a_sandbox_that_would_reach_zhits_key_is_refused(site):
     (site.folder / "zhit").mkdir()
+    says(site, f"{LOCAL} --allow-read zhit", 0, "")
     site.run("zhit", "keygen", "--out", "zhit/key")
-    says(site, "client --local --sandbox --allow-read zhit --handler true x", 0, "the sandbox may use zhit, and so zhit's key")
-    site.run("zhit", "client", "--local", "--sandbox", "--allow-home", "zhit", "--handler", "true", "x", env={"HOME": str(site.folder)})
-    assert f"the sandbox may use {site.folder}/zhit, and so zhit's key" in site.log("run")
+    says(site, f"{LOCAL} --allow-read zhit", 2, "cannot let the sandbox use zhit: it would reach zhit's secret key")
+    site.run("zhit", *LOCAL.split(), "--allow-home", "zhit", env={"HOME": str(site.folder)}, code=2)
+    assert f"cannot let the sandbox use {site.folder}/zhit: it would reach zhit's secret key" in site.log("run")
 
 
-def test_access_to_zhits_runtime_directory_or_layout_causes_a_warning(site, start_one):
+@pytest.mark.usefixtures("start_one")
+@pytest.mark.parametrize(
+    ("flag", "cause"),
+    [
+        ("--allow-read run", "use run: it would reach zhit's runtime directory"),
+        ("--allow-read to-run", "use to-run: it would reach zhit's runtime directory"),
+        ("--allow-read homes", "use homes: it would reach zhit's directories of other sandboxes"),
+        ("--allow-write layout.yaml", "write layout.yaml: it could change zhit's layout"),
+        ("--allow-write out --layout out/link.yaml", "write out: it could change zhit's layout"),
+    ],
+)
+def test_a_sandbox_that_would_reach_zhits_files_is_refused(site, flag, cause):
     (site.folder / "run").mkdir(mode=0o700, exist_ok=True)
-    start_one("--allow-read", "run", "--allow-write", "layout.yaml")
-    assert "the sandbox may use run, and so zhit's runtime directory" in site.log("worker")
-    assert "the sandbox may use layout.yaml, and so zhit's layout" in site.log("worker")
+    (site.folder / "to-run").symlink_to("run")
+    (site.folder / "out/link.yaml").symlink_to("../layout.yaml")
+    site.env["TMPDIR"] = str(site.write("homes/file", "").parent)
+    says(site, f"worker --pool one {flag}", 2, f"cannot let the sandbox {cause}")
+
+
+def test_a_sandbox_may_read_the_layout_and_use_a_neighbour_of_other_sandboxes(site, start_one):
+    site.env["TMPDIR"] = str(site.write("homes/shared/file", "").parents[1])
+    start_one("--allow-read", "layout.yaml", "--allow-read", "data", "--allow-write", "homes/shared")
+    assert site.run("zhit", "client", "--pool", "one", "x") == "allowed\nnamed\n"
 
 
 def test_a_layout_allows_files_and_variables(site, start_one):
@@ -156,14 +175,14 @@ def test_a_layout_allows_home_folders_and_ignores_chmod_until_a_restart(site):
 
 
 def test_a_reloaded_handler_gets_the_same_sandbox(site, start_one):
-    worker = start_one("--allow-write", "layout.yaml")
+    worker = start_one("--allow-write", "out")
     site.write("layout.yaml", LAYOUT.replace("cat data/a", "echo new"))
     worker.send_signal(signal.SIGHUP)
     eventually("the new handler runs", lambda: site.run("zhit", "client", "--pool", "one", "x") == "new\nnamed\n")
 
 
 def test_a_reload_with_another_sandbox_changes_nothing(site, start_one):
-    worker = start_one("--allow-write", "layout.yaml")
+    worker = start_one("--allow-write", "out")
     site.write("next.yaml", LAYOUT.replace("cat data/a", "echo new").replace("[NAMED]", "[NAMED, OTHER]"))
     assert "allow_env NAMED, OTHER instead of NAMED: restart its workers" in site.run("zhit", "check", "next.yaml")
     (site.folder / "next.yaml").replace(site.folder / "layout.yaml")

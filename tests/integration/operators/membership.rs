@@ -373,7 +373,7 @@ fn a_reload_that_names_a_private_pool_revokes_the_guests_of_its_tls_listener() {
 }
 
 #[test]
-fn check_notes_a_key_or_a_certificate_that_this_host_cannot_use() {
+fn check_fails_for_a_key_or_a_certificate_that_this_host_cannot_use() {
     let [alpha, other] = ["alpha", "other"].map(Machine::new);
     let directory = alpha.layout.parent().unwrap();
     let listen = "{address: '127.0.0.1:7000', tls_cert: tls-cert, tls_key: tls-key, tls_clients: tls-clients}";
@@ -382,7 +382,7 @@ fn check_notes_a_key_or_a_certificate_that_this_host_cannot_use() {
     alpha.receive(&layout);
     alpha
         .sh("zhit check")
-        .code(0)
+        .code(3)
         .says("listener of pool web cannot start")
         .says("tls-key");
     Tls::new(directory).unwrap();
@@ -394,7 +394,7 @@ fn check_notes_a_key_or_a_certificate_that_this_host_cannot_use() {
     )
     .unwrap();
     let ended = alpha
-        .sh("zhit check new.yaml")
+        .sh("zhit check new.yaml --no-strict")
         .code(0)
         .says(&format!("has the key {}", alpha.key));
     assert_eq!(ended.stderr.lines().count(), 1, "{ended:?}");
@@ -404,7 +404,7 @@ fn check_notes_a_key_or_a_certificate_that_this_host_cannot_use() {
     Tls::new(&other.host.room()).unwrap();
     fs::copy(other.host.room().join("tls-key"), directory.join("tls-key")).unwrap();
     fs::remove_file(alpha.key_file()).unwrap();
-    let ended = alpha.sh("zhit check").code(0);
+    let ended = alpha.sh("zhit check").code(3);
     ended
         .says("the certificate is for another key")
         .says("cannot find the secret key of alpha");

@@ -1,0 +1,66 @@
+//! Foresees which of this host's processes would refuse to start with a layout, for `zhit check`.
+
+use std::path::Path;
+
+use super::find::find_key;
+use crate::layout::{self, Layout, Listen, PlaceInCluster};
+use crate::listener::{TlsFiles, check_tls_files};
+use crate::runtime::RuntimePath;
+use crate::sandbox::{OwnFiles, check_exposure};
+use crate::sockets::is_group;
+
+/// Describes each refusal that depends on this machine. `key` is the value of `--key`, and `file` is where the layout
+/// is or will be installed.
+pub(super) fn on_this_host(layout: &Layout, place: &PlaceInCluster, key: Option<&Path>, file: &Path) -> Vec<String> {
+    let given = place.is_given.then(|| place.host.clone());
+    let identity = layout::identify(&layout.cluster, given, layout, false);
+    let host = &identity.host;
+    // Operators also check layouts on their own machines, which run none of these processes.
+    if !layout.hosts.contains_key(host) && !layout.entries().is_empty() {
+        return Vec::new();
+    }
+    let mut refusals = Vec::new();
+    let key = find_key(key, true, host, layout).unwrap_or_else(|why| {
+        refusals.push(why);
+        None
+    });
+    let runtime = RuntimePath::from_env(&layout.cluster, &identity.dir);
+    for (name, pool) in &layout.pools {
+        let directory = file.parent().unwrap_or(Path::new(""));
+        if let Some(Err(why)) = pool
+            .listen
+            .clone()
+            .map(|listen| check_listener(listen.below(directory)))
+        {
+            refusals.push(format!("the listener of pool {name} cannot start on {host}: {why}"));
+        }
+        if let Some(allowed) = pool.settings.sandbox() {
+            let checked = runtime.as_ref().map_err(ToString::to_string).and_then(|runtime| {
+                let own = OwnFiles {
+                    key: key.as_ref().map(|(file, _)| file.as_path()),
+                    runtime: runtime.path(),
+                    layout: file.is_file().then_some(file),
+                };
+                check_exposure(allowed, own)
+            });
+            if let Err(why) = checked {
+                refusals.push(format!("the workers of pool {name} cannot start on {host}: {why}"));
+            }
+        }
+    }
+    refusals
+}
+
+fn check_listener(listen: Listen) -> Result<(), String> {
+    if let Some(group) = listen.group.filter(|group| !is_group(group)) {
+        return Err(format!("there is no group {group}; create it, or correct its name"));
+    }
+    let Some([certificate, key, clients]) = listen.tls else {
+        return Ok(());
+    };
+    check_tls_files(&TlsFiles {
+        certificate,
+        key,
+        clients,
+    })
+}
