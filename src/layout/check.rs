@@ -7,7 +7,7 @@ use zhit_core::key::PublicKey;
 use super::kind::is_stored;
 use super::read::names;
 use super::reuse_doubts::{reuse_doubts, unsafe_reuse};
-use super::{Layout, Mode, OnStderr, ServerAddress};
+use super::{Layout, Listen, Mode, OnStderr};
 
 /// The public keys in zhit's documentation and examples.
 const SAMPLE_KEYS: [&str; 3] = [
@@ -156,16 +156,8 @@ pub fn unsafe_pools(layout: &Layout) -> Vec<InvalidValue> {
             let key = if program.reset.is_some() { "reset" } else { "reuse" };
             found.push((path(["pools", name, key]), format!("pools.{name}: {cause}")));
         }
-        if let Some(listen) = &pool.listen
-            && let Some(address @ ServerAddress::Tcp(_)) = &listen.address
-            && listen.tls.is_none()
-            && !listen.insecure
-        {
-            let cause = format!(
-                "pools.{name}: cannot listen on {address}: without TLS, anyone who reaches the port could use the pool; add tls_cert, \
-                 tls_key and tls_clients, or insecure: true"
-            );
-            found.push((path(["pools", name, "listen"]), cause));
+        if let Some(Err(cause)) = pool.listen.as_ref().map(Listen::check_protection) {
+            found.push((path(["pools", name, "listen"]), format!("pools.{name}: {cause}")));
         }
     }
     found

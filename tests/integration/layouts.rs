@@ -123,7 +123,10 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     );
     let changes = check(&next, &more).code(0).quiet().text();
     assert!(changes.contains("render") && changes.contains("count"), "{changes}");
-    let ended = host.zhit(&["--cluster", "shop", "check", "--no-strict", EXAMPLES]).run().code(0);
+    let ended = host
+        .zhit(&["--cluster", "shop", "check", "--no-strict", EXAMPLES])
+        .run()
+        .code(0);
     assert!(ended.text().contains("examples.yaml is valid: 2 hosts"));
     let owners = ["alpha", "beta", "web"];
     owners
