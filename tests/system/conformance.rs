@@ -22,10 +22,10 @@ const TABLE: &str = "
     dotnet::async       | client         | dotnet async       | tls progress cancel keep                                      | dotnet openssl
     dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns failure-raises unopened-commits | dotnet
     dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
-    java::client        | client         | java               | tls progress cancel keep                                      | javac openssl
-    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-commits unopened-warns  | javac german
-    node::client        | client         | node               | tls progress cancel                                           | node openssl
-    node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-commits drop               | node german
+    java::client        | client         | java               | tls progress cancel keep announce                             | javac openssl
+    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-raises unopened-refuses | javac german
+    node::client        | client         | node               | tls progress cancel announce                                  | node openssl
+    node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-raises with-only drop      | node german
     php::client         | client         | php                | tls                                                           | php php-openssl openssl
     php::calls          | calls-client   | php-calls          | list drop                                                     | php german
     python::client      | client         | python             | tls progress cancel                                           | openssl

@@ -44,7 +44,7 @@ final class Uploads implements AutoCloseable {
     }
 
     public static void main(String[] words) throws Exception {
-        for (String ending : new String[] {"Busy", "Lost", "Failed", "reply"}) {
+        for (String ending : new String[] {"Lost", "Failed", "reply"}) {
             run(test -> test.waitsForTheRead(test.body, ending));
             run(test -> {
                 test.builder.waitForStreams(false);
@@ -89,16 +89,18 @@ final class Uploads implements AutoCloseable {
     }
 
     private void stopsWaiting(Step cancel) throws Exception {
-        upload(body, "Busy");
+        upload(body, "Lost");
         cancel.run(this);
-        expect("Busy");
+        expect("Lost");
     }
 
     private void stopsWaitingAtTheDeadline() throws Exception {
         builder.deadline(Duration.ofMillis(QUIET_MILLIS));
         start(() -> hit.call("size", body));
-        end(5);
-        assert outcome.get().matches("Busy|Lost") : outcome.get(); // On a slow machine, the deadline comes first.
+        send('G', new byte[0]);
+        CompletableFuture.anyOf(stalled, outcome).get(); // On a slow machine, the deadline comes first.
+        link.close();
+        expect("Lost");
     }
 
     private void waitsForTheWrite() throws Exception {
@@ -123,9 +125,10 @@ final class Uploads implements AutoCloseable {
             hit.ask(source, OutputStream.nullOutputStream(), control);
             return "reply";
         });
+        send('G', new byte[0]);
         stalled.get();
-        if (ending.equals("Busy") || ending.equals("Lost")) {
-            end(ending.equals("Busy") ? 5 : 6);
+        if (ending.equals("Lost")) {
+            end(6);
         } else {
             send(ending.equals("Failed") ? 'F' : 'E', ByteBuffer.allocate(4).putInt(124).array());
             end(124);

@@ -1,7 +1,10 @@
 // A page of test_calls.py: node retries.mjs BUSY ADDRESS. The first listener has no worker, and the second has a class.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import fs from "node:fs";
+import http from "node:http";
+import net from "node:net";
 import { Readable } from "node:stream";
 import { Busy, Hit } from "../../../libraries/node/zhit.mjs";
 
@@ -13,25 +16,40 @@ function* generate() {
   yield LIST;
 }
 
-async function* stall() {
+async function* generateLater() {
   yield LIST;
-  await new Promise(() => {});
+}
+
+async function request() {
+  const server = http.createServer().listen(0, "127.0.0.1").unref();
+  await once(server, "listening");
+  http.request(`http://127.0.0.1:${server.address().port}`, { method: "POST" }, (reply) => reply.resume()).end(LIST);
+  const [stream, response] = await once(server, "request");
+  return stream.once("end", () => response.writeHead(200, { connection: "close" }).end());
 }
 
 fs.writeFileSync("upload", LIST);
-for (const source of [fs.createReadStream("upload"), Readable.from([LIST]), generate(), stall()]) {
+const sources = [fs.createReadStream("upload"), Readable.from([LIST]), generate(), generateLater(), await request()];
+for (const source of [...sources, new Blob([LIST]).stream(), new Blob([LIST]), { [Symbol.iterator]: generate }]) {
   await assert.rejects(ask(busy, source), Busy);
-  await assert.rejects(ask(address, source), /an earlier call consumed it/);
+  assert.ok((await ask(`${busy},${busy},${address}`, source)).value);
 }
+
+// An abort while the request waits for its slot.
+const silent = net.createServer().listen("silent.sock");
+const control = new AbortController();
+const waiting = generate();
+const call = new Hit("silent.sock").ask(waiting, { signal: control.signal });
+const [link] = await once(silent, "connection");
+await once(link, "data");
+control.abort();
+await Promise.all([assert.rejects(call, { name: "AbortError" }), once(link, "close")]);
+silent.close();
+assert.ok((await ask(address, waiting)).value);
 
 const sent = generate();
 assert.ok((await ask(address, sent)).value);
 await assert.rejects(ask(address, sent), /an earlier call consumed it/);
-
-for (const source of [{ [Symbol.iterator]: generate }, new Blob([LIST])]) {
-  await assert.rejects(ask(busy, source), Busy);
-  assert.ok((await ask(address, source)).value);
-}
 
 // Nothing is lost if a source was empty, or if its request never began.
 const empty = Readable.from([]);

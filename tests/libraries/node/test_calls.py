@@ -30,7 +30,7 @@ def test_a_cpp_generator_is_read_in_batches(site):
     assert run(site, "batches.mjs") == "passed\n"
 
 
-def test_a_used_stream_or_generator_cannot_be_sent_again(site):
+def test_busy_leaves_a_stream_unread_and_a_used_one_cannot_be_sent_again(site):
     class_worker(site, "shop:Shop", "--pool", "shop")
     busy = site.listener("--pool", "none", "--wait", "50ms", address="busy.sock")
     assert site.run("node", Path(__file__).with_name("retries.mjs"), busy, site.listener("--pool", "shop", "--wait", "30s")) == "passed\n"

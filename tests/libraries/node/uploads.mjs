@@ -88,10 +88,15 @@ const ways = {
 const endings = {
   reply: ({ link }) => link.write(REPLY),
   Failed: ({ link }) => link.write(frame("F", "\0\0\0\x01")),
-  Busy: ({ link }) => link.end(frame("X", "\0\0\0\x05".padEnd(20, "\0"))),
   Lost: ({ link }) => link.destroy(),
   AbortError: ({ controller }) => controller.abort(),
 };
+
+/** Ends a call as a busy listener does. Because the upload has begun, its caller gets `Lost`. */
+async function refuse({ link, outcome }) {
+  link.end(frame("X", "\0\0\0\x05".padEnd(20, "\0")));
+  assert.equal(await outcome, "Lost");
+}
 
 async function connect() {
   const hit = new Hit(ADDRESS);
@@ -353,8 +358,7 @@ for (const [wayName, way] of Object.entries(ways)) {
   for (const source of [spared["a request"], spared["a Request"], destroyed["a web stream"]]) {
     cases[`${wayName} refuses to retry ${source.name} that it has discarded`] = async () => {
       const call = await stalledCall(source, way);
-      endings.Busy(call);
-      await call.outcome;
+      await refuse(call);
       call.visitor.end(REST);
       await assert.rejects(sentBy(way, call.body), /cannot send this upload again/);
     };
@@ -364,8 +368,7 @@ for (const [wayName, way] of Object.entries(ways)) {
     const call = await stalledCall(spared["a request"], way);
     call.visitor.end("the end");
     while (!call.received().includes(`the end${frame("E", "")}`)) await once(call.link, "data");
-    endings.Busy(call);
-    await call.outcome;
+    await refuse(call);
     const retry = await connect();
     retry.link.once("data", () => endings.reply(retry));
     await assert.rejects(way(retry, call.stream), /cannot send this upload again/);

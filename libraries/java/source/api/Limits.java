@@ -4,15 +4,13 @@ public static final int MAX_LABEL_BYTES = 256;
 /** The most bytes that {@link #ask(byte[])} can return. Read longer replies into a stream. */
 public static final int MAX_REPLY_BYTES = Integer.MAX_VALUE - 8;
 
-/** How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried. */
-public static final int MAX_REPLAY_BYTES = 16 << 20;
-
 /** How long a listener may stay silent while the client connects. Then the client tries the next address. */
 public static final int CONNECT_MILLIS = 3000;
 
 private static final int MAX_CONTROL_BYTES = 65536; // The payload of all frames but D and E.
 private static final int HEAD_BYTES = 5;
 private static final int PIECE_BYTES = 65536; // A socket takes this much even if the other side does not read.
+private static final int INVALID_OPTION = 2;
 private static final int NO_BROKER = 4;
 private static final int NO_SLOT = 5;
 private static final int CONNECTION_FAILED = 6;
