@@ -13,7 +13,7 @@ foreach(zhit_target zhit::zhit zhit::headers)
         add_library(${zhit_target} INTERFACE IMPORTED)
         set_target_properties(${zhit_target} PROPERTIES
             INTERFACE_INCLUDE_DIRECTORIES "${zhit_INCLUDE_DIR}"
-            INTERFACE_COMPILE_FEATURES cxx_std_17
+            INTERFACE_COMPILE_FEATURES "$<$<BOOL:$<CXX_COMPILER_ID>>:cxx_std_17>"
             INTERFACE_LINK_LIBRARIES Threads::Threads)
     endif()
 endforeach()

@@ -34,6 +34,12 @@ int main(int count, char **words) {
 }
 """
 
+CPP_SUBDIRECTORY = """
+project(tools CXX)
+add_library(tool OBJECT tool.cpp)
+target_link_libraries(tool PRIVATE zhit::zhit)
+"""
+
 OWN_ALIAS = """
 add_library(zhit_headers INTERFACE)
 add_library(zhit::zhit ALIAS zhit_headers)
@@ -74,6 +80,16 @@ def test_a_project_can_inspect_the_headers_target_right_after_the_fetch(site):
     after = 'get_target_property(folder zhit::headers INTERFACE_INCLUDE_DIRECTORIES)\nfile(COPY "${folder}/zhit.h" DESTINATION copy)'
     build(site, "page.c", PAGE, after=after)
     assert (site.folder / "build/copy/zhit.h").exists()
+
+
+@pytest.mark.parametrize("is_installed", [False, True], ids=["fetched", "installed"])
+def test_a_c_target_builds_although_a_subdirectory_enables_cpp(site, is_installed):
+    site.write("shop/tools/CMakeLists.txt", CPP_SUBDIRECTORY)
+    site.write("shop/tools/tool.cpp", PAGE)
+    site.write("usr/lib/cmake/zhit/zhit-config.cmake", (ROOT / "packaging/debian/zhit-config.cmake").read_text())
+    site.write("usr/include/zhit.h", (ROOT / "libraries/c/zhit.h").read_text())
+    before = f'find_package(zhit REQUIRED PATHS "{site.folder}/usr" NO_DEFAULT_PATH)' if is_installed else ""
+    build(site, "page.c", PAGE, before=before, after="add_subdirectory(tools)")
 
 
 def test_a_project_may_add_zhit_twice(site):
