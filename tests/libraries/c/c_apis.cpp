@@ -90,6 +90,13 @@ struct File {
     }
 };
 
+struct Flushing {
+    // NOLINTNEXTLINE(bugprone-exception-escape): the server must survive it.
+    ~Flushing() noexcept(false) {
+        throw std::out_of_range("no room");
+    }
+};
+
 struct Pinned {
     Pinned() = default;
     Pinned(Pinned &&) = delete;
@@ -150,7 +157,7 @@ void bind_handles(zhit::server &server) {
     server.function("open_shared(name)", [](const char *name) {
         return std::unique_ptr<node, int (*)(node *)>(node_open(name), node_close);
     });
-    server.type<node>("Node", node_close)
+    server.type<node>("Node", zhit::then(node_close, check))
         .method(
             "child(name)", [](node *, const char *name) { return node_open(name); }, zhit::owned)
         .method(
@@ -173,6 +180,8 @@ void bind_handles(zhit::server &server) {
 void bind_wrappers(zhit::server &server) {
     server.function("file()", zhit::then([] { return 3; }, [](int id) { return File{id}; }));
     server.type<File>("File").method("id()", [](int id) { return id; });
+    server.exception<std::out_of_range>("NoRoom");
+    server.type<Flushing>("Flushing").constructor<>("flushing()");
     server.function("pinned()", [] { return Pinned(); });
     server.type<Pinned>("Pinned");
     server.type<Wrapper>("Wrapper").method("width()", read_number);
@@ -186,7 +195,7 @@ void bind_wrongly(zhit::server &server) {
     static auto close_pinned = [](Pinned *pinned) { delete pinned; };
     struct unclosed;
     struct Diary : journal {};
-    server.type<node>("Node", node_close)
+    server.type<node>("Node", zhit::then(node_close, check))
         .method("bare()", node_close)
         .method("checked()", zhit::then(node_close, check))
         .method("merge(other)", [](node *, node *) {}, zhit::closes);

@@ -228,7 +228,9 @@ static void bind_values(zhit::server &server) {
     server.function("degrees(rows)", echo<std::map<std::string, std::vector<Celsius>>>);
     server.function("text(text)", echo<std::string>)
         .function("raw(text)", echo<std::string>, zhit::as_bytes)
-        .function("lossy(text)", echo<std::string>, zhit::lossy);
+        .function("lossy(text)", echo<std::string>, zhit::lossy)
+        .function("keyed(text)", [](const std::string &key) { return std::map<std::string, int>{{key, 1}}; })
+        .generator("each(texts)", echo<std::vector<std::string>>);
     auto tell = [](std::istream &in, std::ostream &out) {
         in.ignore(70000);
         out << std::string(70000, ' ') << in.tellg() << " " << out.tellp();

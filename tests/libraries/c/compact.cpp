@@ -82,7 +82,7 @@ int main(int count, char ** /*words*/) try {
     server.function("nested(seed)", nested, zhit::lossy);
     server.function("echo(pixels, words)", [](const Pixels &own, const Texts &words) { return Scan{own, words}; });
     server.function("sum(ints, view, fixed, grays)",
-                    [](const std::vector<int> &ints, zhit::view<int> view, std::array<uint16_t, 2> fixed,
+                    [](const std::vector<int> &ints, zhit::view<const int> view, std::array<uint16_t, 2> fixed,
                        const std::vector<Gray> &grays) { return ints.at(1) + view[1] + fixed[1] + grays.at(1).level; });
     return server.serve();
 } catch (...) {

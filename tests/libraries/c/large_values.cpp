@@ -60,9 +60,10 @@ int main() try {
     echo<Image>(server, "image(value)");
     echo<Series>(server, "series(value)");
     server.function("middle(point)", [](std::tuple<float, float, float> point) { return std::get<1>(point); });
-    server.function("is_negative(values)", [](zhit::view<double> values) { return std::signbit(*values.begin()); });
+    server.function("is_negative(values)",
+                    [](zhit::view<const double> values) { return std::signbit(*values.begin()); });
     server.function("zeros(count)", [](size_t count) { return std::vector<char>(count); });
-    server.function("crash(values)", [](zhit::view<double>) { std::_Exit(1); });
+    server.function("crash(values)", [](zhit::view<const double>) { std::_Exit(1); });
     server.function("text(piece, times)", repeated, zhit::lossy);
     server.function("texts(piece, times, count)", [](const std::string &piece, size_t times, size_t count) {
         return std::vector<std::string>(count, repeated(piece, times));

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import json
 import re
 import sys
 import threading
@@ -9,7 +10,7 @@ import threading
 import fixtures
 import pytest
 import zhit
-from common import tcp_listener
+from common import Page, frame, tcp_listener
 from support import PATIENCE, ROOT, eventually, raises
 
 pytestmark = pytest.mark.needs("c++", "-fsanitize=address,undefined")
@@ -87,6 +88,48 @@ def test_a_closed_handle_is_dead_even_if_closing_fails(pool, name):
             with raises(ValueError, "its handle is released"):
                 method()
     assert events_in(pool) == []
+
+
+def send(raw, **request):
+    return json.loads(raw.ask(json.dumps(request).encode() + b"\n"))
+
+
+@pytest.mark.parametrize("is_released", [False, True], ids=["held", "released"])
+def test_close_reports_a_close_function_that_has_failed(address, pool, log, is_released):
+    with contextlib.closing(Page(address)) as raw:
+        _, full, _ = (send(raw, method="open", args=[name])["value"]["v"] for name in ("first", "full", "last"))
+        assert send(raw, method="events", release=[full] * is_released) == {"value": "full " * is_released}
+        assert send(raw, do="close")["error"] == {"classes": ["native:Status"], "message": "28", "traceback": ""}
+        assert send(raw, do="close") == {"value": None}
+    assert events_in(pool) == ["last", *["full"] * (not is_released), "first"]
+    eventually("the log names the error", lambda: "cannot close Node: Status: 28" in log())
+
+
+def test_a_child_that_fails_to_close_does_not_keep_its_parent_open(raw):
+    root = send(raw, method="open", args=["root"])["value"]["v"]
+    send(raw, method="child", object=root, args=["full"])
+    assert send(raw, method="close", object=root) == {"value": None}
+    assert send(raw, method="events") == {"value": "full root "}
+    assert send(raw, do="close")["error"]["message"] == "28"
+
+
+def test_the_exception_of_a_destructor_has_its_registered_name(raw):
+    send(raw, method="flushing")
+    assert send(raw, do="close")["error"]["classes"] == ["native:NoRoom"]
+
+
+def test_a_last_call_fails_if_its_close_does(raw):
+    send(raw, method="flushing")
+    raw.send(b'{"method":"events","last":true}\n')
+    failure = frame(b"F", b"\0\0\0\1no room")
+    assert raw.file.read(len(failure)) == failure
+
+
+def test_a_close_function_that_fails_after_a_disconnect_is_logged(address, pool, log):
+    with contextlib.closing(Page(address)) as raw:
+        send(raw, method="open", args=["full"])
+    assert events_in(pool) == ["full"]
+    eventually("the log names the error", lambda: "cannot close Node: Status: 28" in log())
 
 
 def test_a_borrowed_or_shared_object_cannot_be_closed(pool):

@@ -121,14 +121,27 @@ def test_a_time_that_would_change_is_refused(page):
             method(wrong)
 
 
-def test_invalid_text_and_unknown_stream_positions_warn_once(pool, log):
+def test_text_that_is_not_utf8_fails_the_call_unless_the_binding_says_what_to_send(page):
+    assert [page.raw(b"\xb9\0"), page.lossy(b"\xb9")] == [b"\xb9\0", "\ufffd"]
+    for method, text in (page.text, b"\xb9"), (page.text, b"\xb9" * 5000), (page.keyed, b"\xb9"):
+        with raises(ValueError, "not UTF-8; to send the bytes, add zhit::as_bytes"):
+            method(text)
+    assert page.text("\ufffd") == "\ufffd"
+
+
+def test_a_generator_yields_the_items_before_one_that_is_not_utf8(page):
+    items = page.each(["a"] * 20 + [b"\xb9", "b"])
+    assert [next(items) for _ in range(20)] == ["a"] * 20
+    with raises(ValueError, "not UTF-8"):
+        next(items)
+
+
+def test_an_unknown_stream_position_warns_once(pool, log):
     with pool.open() as page:
-        for _ in range(2):
-            assert [page.raw(b"\xb9\0"), page.lossy(b"\xb9"), page.text(b"\xb9")] == [b"\xb9\0", "\ufffd", "\ufffd"]
         assert [page.count(bytes(80_000)).strip(), page.tell(bytes(80_000)).strip()] == [b"70000 70006", b"-1 -1"]
     eventually("the server has warned", lambda: "zhit::counts_position" in log())
-    text, position = (line for line in log().splitlines() if "zhit: warning" in line)
-    assert "text(text text)" in text and "zhit::as_bytes" in text and "zhit::lossy" in text and "tell(stream body)" in position
+    (warning,) = (line for line in log().splitlines() if "zhit: warning" in line)
+    assert "tell(stream body)" in warning
 
 
 def test_exceptions_keep_their_registered_names(page):

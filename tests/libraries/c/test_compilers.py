@@ -63,6 +63,7 @@ WRONG = {
     "[] { return new Doc; }": "add zhit::owned",
     "[](double *, int) {}": "uses std::vector for an array",
     "[](int &) {}": "write const &",
+    "[](zhit::view<double>) {}": "would not see a change of this view",
     "[](Doc &doc) -> Doc & { return doc; }": "add zhit::borrowed, or return a copy",
     "[](std::map<int, int>) {}": "keys of a map must be std::string",
     "[](const Shape &shape) -> const Shape & { return shape; }": "would lose the derived class",
@@ -70,6 +71,25 @@ WRONG = {
     "[](std::function<void()>) {}": "write a zhit::convert",
     "[](std::tuple<const int &>) {}": "a tuple of references",
 }
+WRITABLE_VIEWS = """
+#include "zhit.hpp"
+#include <span>
+struct Doc {};
+struct Matrix { double *data(); };
+template <> struct zhit::convert<Matrix> { static Matrix from_page(zhit::view<double>); };
+void correct(zhit::server &server) {
+    server.function("f(a)", [](std::span<double> a) { return a; });
+    server.function("f(a)", [](zhit::view<char> a) { return std::make_pair(1, a); });
+    server.function("f(a)", [](zhit::view<char>) { return Doc(); }, zhit::keep<0>);
+    server.function("f(a, b)", [](std::span<const double>, Matrix) {});
+}
+"""
+LOST_WRITES = [
+    'function("f(a)", [](std::span<double>) { return 0; })',
+    'function("f(a)", [](const zhit::view<int> &) {})',
+    'function("f(a)", [](std::optional<zhit::view<char>>) {})',
+    'function("f(a)", [](zhit::view<char>) { return new Doc; }, zhit::owned)',
+]
 PAIR = "struct {0} {{ int *get(int); const int *get(int) const noexcept; int *end(); const int *end() const; }};"
 OVERLOAD = "choose one with zhit::overload"
 WRONG_METHODS = {
@@ -89,7 +109,7 @@ char *db_name(db *);
 db *db_copy(db *), *db_main(db *);
 void db_reset(db *), db_free(int context, db *), check(int, db *);
 """
-DB = 'type<db>("Db", db_close).'
+DB = 'type<db>("Db", zhit::then(db_close, [](int) {})).'
 WRONG_FOR_C = {
     DB + 'method("f(a)", db_format)': "takes varargs",
     DB + 'method("f(a)", db_each)': "cannot pass a callback",
@@ -105,6 +125,8 @@ WRONG_FOR_C = {
     'function("f(a)", db_open)': "returns an out-parameter",
     'function("f(a)", db_close, zhit::closes)': "zhit::closes needs a method",
     'function("f()", [](const zhit::progress &) {})': "write zhit::progress &",
+    'type<db>("Db", db_close)': "may report lost data; write zhit::then(close, check)",
+    'type<db>("Db", zhit::then(db_close, check))': "would get a freed object",
     'type<db>("Db", db_free)': "a close function takes only a pointer",
 }
 
@@ -114,11 +136,12 @@ def compile_client(compiler, standard, warnings):
     fixtures.c(SERVER.with_name("pages.c"), "-O1", "-pthread", f"-std={standard}", *warnings, compiler=compiler)
 
 
-def errors_in(site, types, statements):
+def errors_in(site, types, statements, standard="c++17"):
     """Compiles bindings that must fail, and returns the compiler's errors."""
     lines = "".join(f"server.{statement};\n" for statement in statements)
     source = site.write("wrong.cpp", f'#include "zhit.hpp"\n{types}\nvoid f(zhit::server &server) {{{lines}}}')
-    assert site.start("g++", "-std=c++17", "-fsyntax-only", f"-I{LIBRARIES}/c", source, log="g++", env={"LC_ALL": "C"}).wait(PATIENCE) == 1
+    compiler = site.start("g++", f"-std={standard}", "-fsyntax-only", f"-I{LIBRARIES}/c", source, log="g++", env={"LC_ALL": "C"})
+    assert compiler.wait(PATIENCE) == 1
     return re.findall(r"error: (.*)", site.log("g++"))
 
 
@@ -155,6 +178,11 @@ def test_each_unsafe_binding_gives_one_error_that_says_what_to_write(site):
     assert len(errors) == len(WRONG)
     for advice in WRONG.values():
         assert sum(advice in error for error in errors) == 1
+
+
+def test_a_writable_view_needs_a_result_that_is_a_view_or_keep(site):
+    errors = errors_in(site, WRITABLE_VIEWS, LOST_WRITES, standard="c++20")
+    assert ["would not see a change of this view" in error for error in errors] == [True] * len(LOST_WRITES)
 
 
 def test_overloads_and_an_impossible_keep_give_errors_that_say_what_to_write(site):

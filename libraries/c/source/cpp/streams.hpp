@@ -1,4 +1,4 @@
-/* A parameter std::istream & reads the page's stream, and std::ostream & sends pieces. Both throw if they are cut. */
+/* A parameter std::istream & reads the page's stream, and std::ostream & sends pieces. */
 
 namespace zhit::detail {
 
@@ -48,7 +48,7 @@ struct sequential : std::streambuf {
     pos_type seekpos(pos_type, std::ios::openmode) override {
         if (!has_ended()) {
             zhit_raise(call, "NotSeekable", "cannot seek in a caller's stream; give the library a std::stringstream");
-            throw_if_failed(call);
+            state->setstate(std::ios::badbit);
         }
         return -1;
     }
@@ -67,6 +67,7 @@ struct upload : sequential {
     bool has_waited = false; /* the library has used a read that waits */
 
     explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
+        stream.exceptions(std::ios::badbit);
     }
     void finish() {
         if (is_capped && gptr() == egptr()) {
@@ -83,12 +84,28 @@ struct upload : sequential {
         memmove(piece.data(), kept > 0 ? gptr() - kept : piece.data(), static_cast<size_t>(kept));
         setg(piece.data(), piece.data() + kept, piece.data() + kept);
     }
+    /**
+     * Unwinds the method, even through another stream that reads this buffer. That would end the process in a C
+     * callback (which clears the stream's exceptions), in a destructor, or on the thread of a std::async. There, the
+     * reading stream gets an ordinary exception, which it may turn into badbit.
+     */
+    [[noreturn]] void interrupt() {
+        const char *reason = "the call has failed"; /* the page gets the first error */
+        if (!(stream.exceptions() & std::ios::badbit)) {
+            stream.setstate(std::ios::badbit);
+        } else if (running_call == call && std::uncaught_exceptions() == 0) {
+            throw_through_streams(reason);
+        }
+        throw std::runtime_error(reason);
+    }
     /** Reads at least `least` bytes, unless the stream ends. */
     std::streamsize receive(char *to, std::streamsize least, std::streamsize most) {
         std::streamsize done = 0;
         for (ssize_t length = 1; length > 0 && done < least; done += length) {
             length = zhit_receive(call, to + done, static_cast<size_t>(most - done));
-            throw_if_failed(call);
+            if (zhit_has_failed(call)) {
+                interrupt();
+            }
         }
         is_capped = false;
         return done;
@@ -141,6 +158,7 @@ struct upload : sequential {
     }
 };
 
+/** It goes bad like a file on a full disk, because an exception could cross a C library or leave a destructor. */
 struct download : sequential {
     std::ostream stream{this};
 
@@ -148,6 +166,10 @@ struct download : sequential {
         setp(piece.data(), piece.data() + piece.size());
     }
     void finish() {
+        if (stream.bad() && std::uncaught_exceptions() == 0) { /* an exception says more */
+            zhit_raise(call, "StreamFailed", "cannot send the whole output of %s: its std::ostream has gone bad",
+                       method->plain);
+        }
         sync();
     }
     int sync() override {
@@ -190,7 +212,6 @@ template <class Buffer> struct stream_argument {
         auto &place = count < ended_streams_max ? ring.emplace_back() : ring[count % ended_streams_max];
         place.reset(buffer = new Buffer(call));
         buffer->state = &buffer->stream;
-        buffer->stream.exceptions(std::ios::badbit);
     }
     ~stream_argument() {
         buffer->finish();

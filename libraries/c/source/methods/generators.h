@@ -91,6 +91,7 @@ static inline void zhitm_run_steps_(zhit_call *call) {
         zhitm_mark_ mark = {call->result_count, call->page->results.length, call->last_part, call->last_handle};
         call->before_item = mark;
         call->is_done = !call->generator->step(call, call->generator->state);
+        zhitm_check_utf8_(call);
         if (!call->error_module && call->result_count != mark.result_count + !call->is_done) {
             zhitm_abort_(call, "each step of its generator must return one item and 1, or no item and 0");
         }
@@ -111,6 +112,7 @@ static inline void zhitm_postpone_error_(zhit_call *call) {
         call->is_done = 0;
         call->result_count = call->before_item.result_count;
         page->results.length = call->before_item.length;
+        page->results.is_lossy = 0;
         zhitm_drop_parts_after_(call, call->before_item.last_part);
         if (call->first_handle) {
             uint64_t last = call->before_item.last_handle;

@@ -46,7 +46,10 @@ typedef struct zhitm_objects_ {
     size_t count;
     size_t link_count;
     uint64_t walks;
+    struct zhitm_page_ *page; /* their Hit */
 } zhitm_objects_;
+
+static inline void zhitm_run_destructor_(struct zhitm_page_ *page, const zhit_type *type, const zhitm_object_ *object);
 
 /** Returns the hash chain's pointer to this object, or its final NULL pointer. The buckets must exist. */
 static inline zhitm_object_ **zhitm_entry_of_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
@@ -160,7 +163,7 @@ static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *obje
     *zhitm_entry_of_(all, type, object->pointer) = object->next;
     object->type = NULL;
     if ((destroys || object->is_memory) && object->destroy) {
-        object->destroy(object->destroyed);
+        zhitm_run_destructor_(all->page, type, object);
     }
 }
 

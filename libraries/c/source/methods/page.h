@@ -7,6 +7,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->service = context->service;
         page->context = context->own;
         page->state = context->own;
+        page->handles.objects.page = page;
         page->arena.is_checked = context->service->is_checked;
         page->arena.spares = page->arena.is_checked ? NULL : &context->service->spares;
         page->arena.large = &page->large;
@@ -136,6 +137,25 @@ static inline void zhitm_do_next_(zhit_call *call) {
     }
 }
 
+/** Reports a destructor that has failed, now or when its handle was released. */
+static inline void zhitm_do_close_(zhit_call *call) {
+    zhitm_page_ *page = call->page;
+    zhitm_close_page_(page);
+    if (page->close_error_name[0]) {
+        zhit_raise(call, page->close_error_name, "%s", page->close_error_message);
+        page->close_error_name[0] = 0;
+    }
+}
+
+/** Closes after a call with `last`. Its reply may point into the objects, so it is written, and only F can undo it. */
+static inline void zhitm_close_after_reply_(zhit_call *call) {
+    int has_succeeded = !call->error_module;
+    zhitm_do_close_(call);
+    if (has_succeeded && call->error_module) {
+        zhit_fail(call->hit, 1, call->page->error_message);
+    }
+}
+
 /** Runs any request other than a method call. */
 static inline void zhitm_do_other_(zhit_call *call) {
     zhitm_name_ action;
@@ -149,7 +169,7 @@ static inline void zhitm_do_other_(zhit_call *call) {
     } else if (strcmp(action, "next") == 0) {
         zhitm_do_next_(call);
     } else if (strcmp(action, "close") == 0) {
-        zhitm_close_page_(call->page);
+        zhitm_do_close_(call);
     } else {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, next, list or close", action);
     }
@@ -207,7 +227,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
         zhitm_drop_handles_(&page->handles, call.first_handle, 1);
     }
     if (call.is_last) {
-        zhitm_close_page_(page);
+        zhitm_close_after_reply_(&call);
     }
     zhitm_clear_arena_(&page->arena);
     zhitm_clear_buffer_(&page->line);

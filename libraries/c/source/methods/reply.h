@@ -39,13 +39,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
     } else if (call->is_done) {
         zhitm_add_plain_(line, ",\"done\":true");
     }
-    if (line->is_lossy && !call->allows_lossy_text && call->signature) {
-        zhitm_warn_once_(call->signature, ZHITM_LOSSY_TEXT_,
-                         "returns text that is not UTF-8, so the caller gets U+FFFD for each invalid byte; to send the "
-                         "bytes, add zhit::as_bytes (in C: zhit_return_bytes), and return a map as pairs; to accept "
-                         "U+FFFD, add zhit::lossy (in "
-                         "C: zhit_allow_lossy_text)");
-    }
+    zhitm_check_utf8_(call);
     size_t values_end = line->length;
     zhitm_end_line_(call);
     if (line->room == ZHITM_HAS_ROOM_ && line->length > ZHITM_RESULTS_MAX_) {

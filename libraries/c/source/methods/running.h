@@ -1,4 +1,4 @@
-/* Runs a method within `around`, and turns the exceptions of C++ into errors. */
+/* Runs a method within `around`, or a destructor, and turns the exceptions of C++ into errors. */
 
 /* This function must hold no resources, because the method may leave it with longjmp. */
 static inline void zhit_run(zhit_call *call) {
@@ -40,12 +40,11 @@ static inline void zhitm_raise_unknown_(zhit_call *call) {
 #endif
     zhit_raise(call, "CppException", "an exception that is no std::exception");
 }
-#endif
 
-static inline void zhitm_run_guarded_(zhit_call *call) {
-#ifdef ZHITM_CATCHES_
+/** Turns the exceptions of `run` into errors of the call. */
+static inline void zhitm_catch_(zhit_call *call, void (*run)(zhit_call *)) {
     try {
-        zhitm_run_around_(call);
+        run(call);
     } catch (const std::exception &exception) {
         zhit_raise(call, "CppException", "%s", exception.what());
     } catch (const std::string &text) {
@@ -58,7 +57,46 @@ static inline void zhitm_run_guarded_(zhit_call *call) {
         }
         zhitm_raise_unknown_(call);
     }
+}
+
+ZHIT_NORETURN_ static inline void zhitm_rethrow_(zhit_call *) {
+    throw;
+}
+
+/** Logs the current exception, and keeps the first one for `close`. A call that is running keeps its own outcome. */
+static inline void zhitm_on_failed_destructor_(zhitm_page_ *page, const zhit_type *type) {
+    zhitm_page_ named = zhitm_page_();
+    zhit_call call = zhit_call();
+    call.page = &named;
+    zhitm_catch_(&call, page->service->raise_current ? page->service->raise_current : zhitm_rethrow_);
+    fprintf(stderr, "zhit: cannot close %s: %s: %s\n", type->name, named.error_name, named.error_message);
+    fflush(stderr);
+    if (!page->close_error_name[0]) {
+        memcpy(page->close_error_name, named.error_name, sizeof named.error_name);
+        memcpy(page->close_error_message, named.error_message, sizeof named.error_message);
+    }
+}
+#endif
+
+static inline void zhitm_run_guarded_(zhit_call *call) {
+#ifdef ZHITM_CATCHES_
+    zhitm_catch_(call, zhitm_run_around_);
 #else
     zhitm_run_around_(call);
+#endif
+}
+
+/** An exception stops here, so that the Hit's other objects are still destroyed. */
+static inline void zhitm_run_destructor_(zhitm_page_ *page, const zhit_type *type, const zhitm_object_ *object) {
+#ifdef ZHITM_CATCHES_
+    try {
+        object->destroy(object->destroyed);
+    } catch (...) {
+        zhitm_on_failed_destructor_(page, type);
+    }
+#else
+    (void)page;
+    (void)type;
+    object->destroy(object->destroyed);
 #endif
 }

@@ -52,6 +52,7 @@ struct traits {
     static constexpr bool is_own = false;      /* the user may register it. It also has `read_copy` */
     static constexpr bool is_value = true;     /* it travels in both directions without an option */
     static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
+    static constexpr bool is_writable = false; /* it is or contains a view whose items are not const */
     static constexpr bool is_nullable = false; /* it can have the default null */
     static constexpr bool is_keepable = false; /* it points to objects of handles */
     static constexpr bool is_bulk = false;     /* a temporary one is sent from its own memory */
@@ -70,6 +71,7 @@ template <class T> using converter = std::conditional_t<is_custom<plain<T>>, cus
 template <class... Items> struct traits_of : traits {
     static constexpr bool is_value = (converter<Items>::is_value && ...);
     static constexpr bool is_view = (converter<Items>::is_view || ...);
+    static constexpr bool is_writable = (converter<Items>::is_writable || ...);
     static constexpr bool is_bulk = (converter<Items>::is_bulk && ...);
     static constexpr bool takes_over = (converter<Items>::takes_over || ...);
 };

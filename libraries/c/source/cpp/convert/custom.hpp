@@ -22,6 +22,7 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
     using Passed = typename passed_as<T>::type;
     using Returned = typename returned_as<T>::type;
     static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_view;
+    static constexpr bool is_writable = false; /* from_page may copy the items */
     static constexpr bool is_keepable = converter<Passed>::is_keepable;
     static constexpr bool takes_over = converter<Passed>::takes_over;
 

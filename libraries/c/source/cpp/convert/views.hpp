@@ -4,7 +4,8 @@ namespace zhit {
 
 /**
  * Bytes (char, std::byte) or numbers (double, float, int, int64_t, int16_t, uint8_t) in other memory, like std::span.
- * An argument ends with its call, unless it has zhit::keep. Unless T is const, the method may change it.
+ * An argument ends with its call, unless it has zhit::keep. The caller sees changes only if the method returns the
+ * view, so T must be const in a method that neither returns a view nor keeps one.
  */
 template <class T> class view {
   public:
@@ -72,6 +73,7 @@ template <class How, class V> void write_bulk(zhit_call *call, V &&items) {
 
 template <class T, class Item> struct view_value : traits {
     static constexpr bool is_view = true;
+    static constexpr bool is_writable = !std::is_const_v<std::remove_pointer_t<decltype(std::declval<T>().data())>>;
 
     static std::string name(usage) {
         return std::string(raw<Item>::name) + raw<Item>::brackets;

@@ -1,0 +1,96 @@
+// The server of test_cut_streams.py. Each method records how it has ended.
+#include "zhit.hpp"
+
+#include <future>
+#include <sstream>
+
+namespace {
+
+std::string ending;
+
+template <class Body> auto recorded(Body body) {
+    return [body](std::istream &data) {
+        try {
+            ending = body(data);
+        } catch (const std::runtime_error &) {
+            ending = "unwound";
+            throw;
+        }
+    };
+}
+
+std::string copy(std::istream &data) {
+    std::stringstream copied;
+    copied << data.rdbuf();
+    return data.bad() ? "bad" : "went on";
+}
+
+std::string read_all(std::istream &data) {
+    data.ignore(std::numeric_limits<std::streamsize>::max());
+    return data.bad() ? "bad" : "went on";
+}
+
+std::string read_through_another(std::istream &data) {
+    std::istream another(data.rdbuf());
+    return read_all(another);
+}
+
+// NOLINTNEXTLINE(bugprone-exception-escape): like a C library's callback, it must get no exception.
+std::string read_in_callback(std::istream &data) noexcept {
+    data.exceptions(std::ios::goodbit);
+    return read_all(data);
+}
+
+std::string copy_without_exceptions(std::istream &data) {
+    data.exceptions(std::ios::goodbit);
+    return copy(data);
+}
+
+std::string read_on_another_thread(std::istream &data) {
+    return std::async(std::launch::async, read_all, std::ref(data)).get();
+}
+
+std::string drain_in_destructor(std::istream &data) {
+    auto drain = [](std::istream *rest) { read_through_another(*rest); };
+    std::unique_ptr<std::istream, decltype(drain)> draining(&data, drain);
+    return read_all(data);
+}
+
+// NOLINTNEXTLINE(bugprone-exception-escape): like a C library's callback, it must get no exception.
+void write_in_callback(std::ostream &out) noexcept {
+    while (out << std::string(1000, 'x')) {
+    }
+    out << "trailer" << std::flush;
+    ending = "bad";
+}
+
+void write_with_exceptions(std::ostream &out) {
+    ending = "unwound";
+    for (out.exceptions(std::ios::badbit);;) {
+        out << std::string(1000, 'x');
+    }
+}
+
+} // namespace
+
+// NOLINTNEXTLINE(bugprone-exception-escape): an exception should end this test server.
+int main() {
+    zhit::server server;
+    server.function("ending()", [] { return std::exchange(ending, ""); });
+    server.function("copy(data)", recorded(copy));
+    server.function("read_through_another(data)", recorded(read_through_another));
+    server.function("read_in_callback(data)", recorded(read_in_callback));
+    server.function("copy_without_exceptions(data)", recorded(copy_without_exceptions));
+    server.function("read_on_another_thread(data)", recorded(read_on_another_thread));
+    server.function("drain_in_destructor(data)", recorded(drain_in_destructor));
+    server.function("write_in_callback()", write_in_callback);
+    server.function("write_with_exceptions()", write_with_exceptions);
+    server.function("spoil(throws)", [](bool throws, std::ostream &out) {
+        (out << "half").setstate(std::ios::badbit);
+        if (throws) {
+            throw zhit::error("Own", "the method's error");
+        }
+    });
+    server.function("seek()", [](std::ostream &out) noexcept { ending = out.seekp(0).bad() ? "bad" : "went on"; });
+    return server.serve();
+}
