@@ -12,9 +12,10 @@ EXAMPLES = [("counter", "c"), ("notes", "cpp"), pytest.param("database", "cpp", 
 HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
 CACHE = """
 #include "zhit.hpp"
+EXAMPLE
 int main() {
     zhit::server server;
-    EXAMPLE
+    clear_caches_on_broadcast(server);
     server.function("remember(key)", [](std::string key) { return cache[key], cache.size(); });
     return server.serve();
 }

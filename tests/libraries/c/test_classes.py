@@ -122,7 +122,7 @@ def test_a_time_that_would_change_is_refused(page):
 
 
 def test_text_that_is_not_utf8_fails_the_call_unless_the_binding_says_what_to_send(page):
-    assert [page.raw(b"\xb9\0"), page.lossy(b"\xb9")] == [b"\xb9\0", "\ufffd"]
+    assert [page.raw(b"\xb9\0"), page.lossy(b"a\xffb\xed\xa0\x80\xc3")] == [b"\xb9\0", "a\ufffdb" + "\ufffd" * 4]
     for method, text in (page.text, b"\xb9"), (page.text, b"\xb9" * 5000), (page.keyed, b"\xb9"):
         with raises(ValueError, "not UTF-8; to send the bytes, add zhit::as_bytes"):
             method(text)

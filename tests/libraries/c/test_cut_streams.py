@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("c++", "-fsanitize=address,undefined")
 
 BUILDS = [
     pytest.param(["-fsanitize=address,undefined"], id="sanitized"),
-    pytest.param(["-O2", "-flto=1", "-fno-rtti"], id="optimized", marks=pytest.mark.release),
+    pytest.param(["-O2", "-flto", "-flto-partition=one", "-fno-rtti"], id="optimized", marks=pytest.mark.release),
 ]
 ENDINGS = {
     "copy": "unwound",
