@@ -19,9 +19,10 @@ public sealed class Generator : IDisposable
     /// <typeparam name="T">The type of the items.</typeparam>
     /// <param name="cancellationToken">Asks the server to stop.</param>
     /// <returns>The items.</returns>
+    /// <exception cref="InvalidOperationException">The generator has already ended.</exception>
     public IEnumerable<T> Items<T>(CancellationToken cancellationToken = default(CancellationToken))
     {
-        using (this)
+        using (Unfinished())
         {
             while (StepAsync(false, cancellationToken).GetAwaiter().GetResult())
             {
@@ -36,7 +37,7 @@ public sealed class Generator : IDisposable
     /// <returns>The items.</returns>
     public IAsyncEnumerable<T> ItemsAsync<T>()
     {
-        return new AsyncItems<T>(token => Task.FromResult(this), CancellationToken.None);
+        return new AsyncItems<T>(token => Task.FromResult(Unfinished()), CancellationToken.None);
     }
 #endif
 
@@ -75,6 +76,17 @@ public sealed class Generator : IDisposable
         var blocks = typeof(IEnumerable).IsAssignableFrom(type);
         return item == null ? null : typeof(Generator).GetMethod(blocks ? "Items" : "ItemsAsync").MakeGenericMethod(item)
             .Invoke(this, blocks ? new object[] { CancellationToken.None } : null);
+    }
+
+    // A second loop would otherwise be silently empty.
+    private Generator Unfinished()
+    {
+        if (_isDone)
+        {
+            throw new InvalidOperationException("cannot loop over this generator: it has ended; keep its items in a list, or call its method again");
+        }
+
+        return this;
     }
 
     // A batch of 0 asks for a single item.

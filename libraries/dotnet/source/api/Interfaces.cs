@@ -91,6 +91,9 @@ public sealed class ServerNameAttribute : Attribute
 }
 
 /// <summary>An interface differs from the server's signatures.</summary>
+#if !NET
+[Serializable]
+#endif
 public sealed class Mismatch : Exception
 {
     internal Mismatch(Type type, List<string> differences)
@@ -101,4 +104,19 @@ public sealed class Mismatch : Exception
 
     /// <summary>Gets one line for each difference.</summary>
     public IReadOnlyList<string> Differences { get; private set; }
+
+#if !NET
+    private Mismatch(SerializationInfo info, StreamingContext context)
+        : base(info, context)
+    {
+        Differences = (IReadOnlyList<string>)info.GetValue("Differences", typeof(object));
+    }
+
+    /// <inheritdoc/>
+    public override void GetObjectData(SerializationInfo info, StreamingContext context)
+    {
+        base.GetObjectData(info, context);
+        info.AddValue("Differences", Differences);
+    }
+#endif
 }

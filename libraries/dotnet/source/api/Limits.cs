@@ -38,4 +38,5 @@ private const int NoBroker = 4;
 private const int NoSlot = 5;
 private const int ConnectionFailed = 6;
 private const int MethodFailed = 70;
+private const int TimedOut = 124;
 private const int Cancelled = 125;

@@ -262,7 +262,8 @@ private struct JsonReader
         int length;
         return System.Buffers.Text.Utf8Parser.TryParse(new ReadOnlySpan<byte>(_bytes, start, _at - start), out real, out length);
 #else
-        return double.TryParse(Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.Float, CultureInfo.InvariantCulture, out real);
+        real = ExactDouble.Parse(Encoding.ASCII.GetString(_bytes, start, _at - start));
+        return true;
 #endif
     }
 

@@ -1,9 +1,10 @@
-// A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
+// A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set or filled.
 private sealed class RecordType
 {
     public readonly string Name;
     public readonly PythonClassAttribute PythonClass;
     public readonly Field[] Fields; // Those of the constructor come first.
+    public readonly Field[] Positional; // The constructor's fields, which alone have an order. Null if the record needs others, too.
     public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
     private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
@@ -26,17 +27,13 @@ private sealed class RecordType
         var parameters = _constructor == null ? Array.Empty<ParameterInfo>() : _constructor.GetParameters();
         var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
         Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
+        var isPositional = parameters.Length > 0 && Fields.Skip(parameters.Length).All(field => field.HasDefault);
+        Positional = isPositional ? Fields.Take(parameters.Length).ToArray() : null;
         Name = type.Name;
         PythonClass = PythonClassAttribute.Of(type);
         FromColumns = new Compiled<Array[]>(CodeForColumns);
         _fromValues = new Compiled<object[]>(values => CodeForRecord(
             i => Compiled.Item(values, i, Fields[i].Declared), i => Expression.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
-    }
-
-    // Only a constructor gives the fields an order.
-    public bool IsPositional
-    {
-        get { return Fields[Fields.Length - 1].Parameter != null; }
     }
 
     // Returns null for other types.
@@ -54,8 +51,12 @@ private sealed class RecordType
     // Returns null if the items do not fit.
     public object FromItems(IList items)
     {
-        var fits = IsPositional && items.Count == Fields.Length;
-        return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Declared, field.Name.Own)).ToArray()) : null;
+        if (Positional == null || items.Count != Positional.Length)
+        {
+            return null;
+        }
+
+        return Create(Fields.Select((field, i) => i < items.Count ? Conversion.ToItem(items[i], field.Declared, field.Name.Own) : Type.Missing).ToArray());
     }
 
     public object FromPairs(List<KeyValuePair<object, object>> pairs)
@@ -102,7 +103,7 @@ private sealed class RecordType
 
     private static bool CanSet(MemberInfo member)
     {
-        return member is FieldInfo || ((PropertyInfo)member).CanWrite;
+        return member is FieldInfo || ((PropertyInfo)member).CanWrite || CollectionProperty.Of(member) != null;
     }
 
     private object FromNamed(string[] keys, object[] values)
@@ -131,7 +132,8 @@ private sealed class RecordType
         var steps = new List<Expression> { Expression.Assign(record, _constructor == null ? Expression.New(_type) : Expression.New(_constructor, arguments)) };
         for (var i = arguments.Count; i < Fields.Length; i++)
         {
-            steps.Add(Expression.Assign(Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+            steps.Add(Fields[i].HasDefault ? Expression.IfThen(Expression.Not(isMissing(i)), Fields[i].CodeForFilling(record, valueOf(i)))
+                : (Expression)Expression.Assign(Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
         }
 
         steps.Add(record);
@@ -168,7 +170,10 @@ private sealed class RecordType
             var record = _constructor == null ? Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
             for (var i = count; i < values.Length; i++)
             {
-                Fields[i].Set(record, values[i]);
+                if (values[i] != Type.Missing)
+                {
+                    Fields[i].Set(record, values[i]);
+                }
             }
 
             return record;
@@ -185,7 +190,7 @@ private sealed class RecordType
         public readonly Type Declared;
         public readonly MemberInfo Member;
         public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
-        public readonly bool HasDefault;
+        public readonly bool HasDefault; // Set for an optional parameter and for a CollectionProperty.
         public readonly Func<object, object> Get;
         public readonly Action<object, object> Set;
 
@@ -193,13 +198,26 @@ private sealed class RecordType
         {
             var field = member as FieldInfo;
             var property = member as PropertyInfo;
+            var collection = parameter == null ? CollectionProperty.Of(member) : null;
             Name = new Spelling(member.Name, member.Name, member, parameter);
-            Declared = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
+            Declared = parameter != null ? parameter.ParameterType : field != null ? field.FieldType
+                : collection != null ? collection.Declared : property.PropertyType;
             Parameter = parameter;
-            HasDefault = parameter != null && parameter.IsOptional;
+            HasDefault = parameter != null ? parameter.IsOptional : collection != null;
             Member = member;
             Get = Compiled.Getter(member);
-            Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
+            Set = field != null ? field.SetValue : collection != null ? (Action<object, object>)collection.Fill : property.SetValue;
+        }
+
+        // Set changes a boxed copy of a struct, so the code assigns that copy back.
+        public Expression CodeForFilling(Expression record, Expression items)
+        {
+            var box = Expression.Variable(typeof(object));
+            return Expression.Block(
+                new[] { box },
+                Expression.Assign(box, Expression.Convert(record, typeof(object))),
+                Expression.Invoke(Expression.Constant(Set), box, Expression.Convert(items, typeof(object))),
+                Expression.Assign(record, Expression.Convert(box, record.Type)));
         }
 
         public Expression CodeForDefault()

@@ -1,10 +1,10 @@
-// What one method of an interface was bound to when it passed Check, by addresses and pool. Its calls carry the parameter names from that time, so
-// that a later release of the server can refuse them if the parameters have moved. The cached signatures cannot serve here: an error drops them,
+// The binding of one method of an interface at its Check or first call, by addresses and pool. Its calls carry the parameter names from that time,
+// so that a later release of the server can refuse them if the parameters have moved. The cached signatures cannot serve here: an error drops them,
 // and the next ones would describe the new order. Nothing is ever evicted, because the interface would silently become unchecked.
 private sealed class Checks
 {
     private readonly object _lock = new object();
-    private volatile Dictionary<string, Binding> _passed; // Replaced as a whole, so that calls need no lock. Null until the first check.
+    private volatile Dictionary<string, Binding> _passed; // Replaced as a whole, so that calls need no lock. Null at first.
 
     // Takes one binding for each class with this method. A later check follows renames, but does not excuse a move, which it misses if the
     // interface has names of its own.
@@ -22,12 +22,23 @@ private sealed class Checks
         }
     }
 
-    // Returns null unless the method has passed a check with this Hit's pool.
-    public IEnumerable<string> NamesFor(Zhit hit, string owner)
+    // Returns the names that a call must carry, or null. The first call with this Hit's pool counts as a check, up to a limit for programs
+    // that keep using new addresses.
+    public string[] OnCall(Zhit hit, Binding binding)
     {
         var passed = _passed;
-        Binding binding;
-        return passed != null && passed.TryGetValue(hit.PoolKey(), out binding) ? For(binding, owner).Names : null;
+        Binding first;
+        if (passed != null && passed.TryGetValue(hit.PoolKey(), out first))
+        {
+            return For(first, binding.Owner).Names;
+        }
+
+        if (binding.Signature != null && (passed == null || passed.Count < MaxKnownServers))
+        {
+            OnPassed(hit, new List<Binding> { binding });
+        }
+
+        return binding.Names;
     }
 
     // A handle may be of a derived class, or even of one that the server did not have yet.

@@ -198,7 +198,7 @@ private static Type[] PartsOf(Type type, bool isSent)
 {
     var tuple = TupleType.Of(type);
     var record = isSent ? null : RecordType.Of(type);
-    return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Declared) : null;
+    return tuple != null ? tuple.ItemTypes : record != null && record.Positional != null ? Array.ConvertAll(record.Positional, field => field.Declared) : null;
 }
 
 // For an argument, the interface may stand for a subclass of `owner`.

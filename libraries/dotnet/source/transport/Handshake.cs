@@ -70,6 +70,13 @@ private sealed class Handshake
 
     private bool Trusts(object sender, X509Certificate other, X509Chain given, SslPolicyErrors errors)
     {
+#if !NET
+        if (CertificateNames.IsNeeded && other != null && !CertificateNames.Include(new X509Certificate2(other), _host))
+        {
+            errors |= SslPolicyErrors.RemoteCertificateNameMismatch;
+        }
+
+#endif
         _distrust = _credentials.Trusts(other, given, errors) ? null : _credentials.ExplainDistrust(_host, errors);
         return _distrust == null;
     }
