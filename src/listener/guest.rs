@@ -27,6 +27,11 @@ pub(super) struct Guest {
 #[derive(Debug)]
 pub(super) struct HitCountGuard(Guest);
 
+/// The text of code 7. It names the host, because a client picks one of several listeners at random.
+pub(super) fn refusal(host: &str, why: &str) -> String {
+    format!("cannot use the listener on {host}: {why}; nothing ran")
+}
+
 impl KnownGuest {
     pub(super) const fn new(principal: Principal) -> Self {
         Self {

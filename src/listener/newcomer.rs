@@ -18,7 +18,7 @@ use super::announcement::Announcement;
 use super::backlogs::WaitingCaller;
 use super::counts::log_failure;
 use super::greeting::{Greeted, Greeting, Options};
-use super::guest::Guest;
+use super::guest::{Guest, refusal};
 use super::options::ListenOptions;
 use super::shared::Shared;
 use crate::driver::WAIT_MIN;
@@ -289,7 +289,8 @@ impl Newcomer {
         let mut defaults = shared.options.hit.clone();
         shared.brokers.update(&mut defaults.hosts);
         let pool = requested.pool.unwrap_or(defaults.pool);
-        self.guest.may_use(&pool).map_err(|why| (Exit::Refused, why))?;
+        let refused = |why: String| (Exit::Refused, refusal(&shared.options.place.host, &why));
+        self.guest.may_use(&pool).map_err(refused)?;
         let labels = [requested.label, defaults.label, self.guest.origin.clone()];
         let mut config = Box::new(Config {
             label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),

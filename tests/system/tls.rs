@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use harness::Test;
 use rustix::process::Signal;
 use support::cluster::addresses;
-use support::host::{AMPLE, Host, Process, eventually};
+use support::host::{AMPLE, HOST, Host, Process, eventually};
 use support::site::{Client, Reply, text};
 
 use crate::test;
@@ -154,7 +154,10 @@ fn a_certificate_decides_what_a_client_may_use() {
         ("web3", "no such entry under access"),
     ] {
         match ask(&host, &address, name) {
-            Reply::Over(over) => assert!(over.code == 7 && over.text.contains(why), "{over:?}"),
+            Reply::Over(over) => {
+                let names_host = over.text.contains(&format!("the listener on {HOST}:"));
+                assert!(over.code == 7 && over.text.contains(why) && names_host, "{over:?}");
+            }
             other => panic!("{name} gets {other:?}"),
         }
     }
