@@ -18,15 +18,15 @@ const TABLE: &str = "
     c::client           | client         | c                  | announce                                                      | cc
     c::server           | server         | c-server           |                                                               | cc
     c::methods          | methods-server | c-methods          |                                                               | cc german
-    dotnet::client      | client         | dotnet             | tls progress cancel keep                                      | dotnet openssl
-    dotnet::async       | client         | dotnet async       | tls progress cancel keep                                      | dotnet openssl
+    dotnet::client      | client         | dotnet             | tls progress cancel keep announce                             | dotnet openssl
+    dotnet::async       | client         | dotnet async       | tls progress cancel keep announce                             | dotnet openssl
     dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns failure-raises unopened-commits | dotnet
     dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
     java::client        | client         | java               | tls progress cancel keep announce                             | javac openssl
     java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-raises unopened-refuses | javac german
     node::client        | client         | node               | tls progress cancel announce                                  | node openssl
     node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-raises with-only drop      | node german
-    php::client         | client         | php                | tls                                                           | php php-openssl openssl
+    php::client         | client         | php                | tls announce                                                  | php php-openssl openssl
     php::calls          | calls-client   | php-calls          | list drop                                                     | php german
     python::client      | client         | python             | tls progress cancel                                           | openssl
     python::asyncio     | client         | python-asyncio     | tls progress cancel                                           | openssl

@@ -25,7 +25,8 @@ internal static class Keeping
     {
         try
         {
-            using (var hit = new Zhit(fields[0], certificate: Load(fields[3] + ".pfx"), ca: Load("ca.pem")))
+            var isTls = fields[0].StartsWith("tls://", StringComparison.Ordinal);
+            using (var hit = isTls ? new Zhit(fields[0], certificate: Load(fields[3] + ".pfx"), ca: Load("ca.pem")) : new Zhit(fields[0]))
             {
                 hit.KeepConnection = fields[2] == "null" ? (bool?)null : bool.Parse(fields[2]);
                 var request = Encoding.UTF8.GetBytes(fields[4]);

@@ -2,7 +2,6 @@
 
 using System;
 using System.Collections.Generic;
-using System.Diagnostics;
 using System.IO;
 using System.IO.Compression;
 using System.Linq;
@@ -45,7 +44,12 @@ internal static class Safeguards
 
     internal interface IUnchecked
     {
-        string Render(int page, int dpi);
+        string Render(int number, int resolution);
+    }
+
+    internal interface IPartlyNamed
+    {
+        string Render(int number, int dpi);
     }
 
     private static Task Main(string[] words) => words[0] switch
@@ -54,13 +58,15 @@ internal static class Safeguards
         "cancel" => Cancel(),
         "commit" => Commit(words[1]),
         "destroy" => Destroy(words[1]),
+        "enums" => Enums(words[1]),
+        "finish" => Finish(words[1]),
         "order" => Order(words[1]),
         _ => Release(words[1], words[2]),
     };
 
     private static async Task Retry(string address, string busy)
     {
-        const int Start = 3; // The client must return to where the stream was, not to its beginning.
+        const int Start = 3; // The retry must begin where the stream was.
         var data = RandomNumberGenerator.GetBytes(1_000_000);
         var digest = Convert.ToHexString(SHA256.HashData(data.AsSpan(Start)));
         await File.WriteAllBytesAsync("upload", data);
@@ -82,10 +88,10 @@ internal static class Safeguards
         }
 
         Console.WriteLine($"the subclass was read {reads} times");
-        var request = new MemoryStream(data) { Position = Start };
+        var request = new Counted(data);
         await using var raw = new Zhit(busy);
         await Expect<Zhit.Busy>(() => raw.AskAsync(request, Stream.Null));
-        Console.WriteLine("raw: at " + request.Position);
+        Console.WriteLine($"a raw request was read {request.Reads} times");
     }
 
     // A listener ignores the frame C until the Hit has a slot, so the client must hang up instead.
@@ -98,7 +104,7 @@ internal static class Safeguards
         var call = hit.CallAsync("digest", Unzipping([1]), cancel.Token);
         using var link = await listener.AcceptTcpClientAsync();
         using var input = new StreamReader(link.GetStream());
-        while (!(await input.ReadLineAsync()).Contains("list", StringComparison.Ordinal))
+        while (!(await input.ReadLineAsync()).Contains("announce", StringComparison.Ordinal))
         {
         }
 
@@ -165,13 +171,12 @@ internal static class Safeguards
 
     private static async Task Release(string first, string next)
     {
-        var warnings = new Warnings();
-        Trace.Listeners.Add(warnings);
         File.CreateSymbolicLink("app.sock", first);
         await using (var before = new Zhit("app.sock"))
         {
             await before.CheckAsync<IChecked>();
             Console.WriteLine(before.As<IChecked>().Render(1, 300));
+            before.As<IUnchecked>().Render(1, 300);
         }
 
         File.Delete("app.sock");
@@ -187,9 +192,44 @@ internal static class Safeguards
         await Refuse(() => Console.WriteLine(pdf.Print(1, 300))); // A parameter that the interface lacks has replaced a removed one.
         Console.WriteLine("omitted: " + pdf.Render(1));
         Console.WriteLine("renamed: " + pdf.Scale(1, 300));
-        Console.WriteLine("unchecked: " + hit.As<IUnchecked>().Render(1, 300));
-        Console.WriteLine("unchecked: " + hit.As<IUnchecked>().Render(1, 300));
-        Console.WriteLine(warnings.Texts.Count(text => text.Contains("IUnchecked.Render", StringComparison.Ordinal)) + " warning");
+        await Refuse(() => Console.WriteLine(hit.As<IUnchecked>().Render(1, 300)));
+        Console.WriteLine((await Expect<Zhit.Mismatch>(() => Task.Run(() => hit.As<IPartlyNamed>().Render(1, 300)))).Differences.Single());
+
+        // After a rollback, the signatures that caused the Mismatch must not stay in use.
+        File.Delete("app.sock");
+        File.CreateSymbolicLink("app.sock", first);
+        await using var after = new Zhit("app.sock");
+        Console.WriteLine("rolled back: " + after.As<IPartlyNamed>().Render(1, 300));
+    }
+
+    private static async Task Enums(string address)
+    {
+        await using var hit = new Zhit(address);
+        var colours = new[] { Colour.Blue };
+        var calls = new[] { hit.CallAsync<string>("mix", new List<double> { 5 }, new List<int> { 6 }, colours), hit.CallAsync<string>("note", "a") };
+        colours[0] = Colour.Red;
+        Console.WriteLine(string.Join(", ", await Task.WhenAll(calls)));
+        Console.WriteLine(hit.Call<string>("mix", new List<double> { 5 }, new List<int> { 6 }, new Zhit.Named("colours", colours)));
+        Console.WriteLine(hit.Call<string>("render", Colour.Red));
+        Console.WriteLine((await Expect<Zhit.Lost>(() => hit.CallAsync("crash"))).Answered + " answered");
+    }
+
+    private static async Task Finish(string address)
+    {
+        foreach (var isAsync in new[] { false, true })
+        {
+            var hit = new Zhit(address);
+            await hit.CallAsync("report", $"{isAsync}.txt");
+            await (isAsync ? hit.DisposeAsync().AsTask() : Task.Run(hit.Dispose));
+            Console.WriteLine(await File.ReadAllTextAsync($"{isAsync}.txt"));
+        }
+
+        // The stalled call goes on until the file exists, so a Close that waited would fail with its own timeout.
+        var late = new Zhit(address, timeout: "1s");
+        await late.CallAsync("load");
+        Console.WriteLine((await Expect<Zhit.Failed>(() => late.CallAsync("stall", "go"))).Code);
+        Report("after a timeout", late.Close);
+        await File.WriteAllTextAsync("go", "");
     }
 
     private static async Task Refuse(Action call)
@@ -250,14 +290,5 @@ internal static class Safeguards
 
         public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
             Task.FromResult(Read(buffer, offset, count));
-    }
-
-    private sealed class Warnings : TraceListener
-    {
-        public List<string> Texts { get; } = [];
-
-        public override void Write(string message) => Texts.Add(message);
-
-        public override void WriteLine(string message) => Texts.Add(message);
     }
 }

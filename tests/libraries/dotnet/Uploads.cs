@@ -1,13 +1,11 @@
-// A call lets go of the caller's streams, and names the TCP limit. Each scenario plays the listener itself: Uploads streams|limit.
+// A call lets go of the caller's streams, and names the TCP limit. Each scenario plays the listener itself: Uploads streams|limit|stdin.
 
 using System;
 using System.IO;
-using System.Linq;
 using System.Net;
 using System.Net.Sockets;
 using System.Threading;
 using System.Threading.Tasks;
-using Microsoft.AspNetCore.Mock;
 
 internal sealed class Uploads : IDisposable
 {
@@ -15,16 +13,15 @@ internal sealed class Uploads : IDisposable
 
     private readonly TcpListener _listener = new TcpListener(IPAddress.Loopback, 0);
     private readonly CancellationTokenSource _cancel = new CancellationTokenSource();
-    private readonly StalledStream _stream;
+    private readonly StalledStream _stream = new StalledStream();
     private readonly Zhit _hit;
     private readonly bool _isAsync;
     private Socket _link;
     private Task<string> _outcome;
 
-    private Uploads(StalledStream stream, bool isAsync, TimeSpan? deadline)
+    private Uploads(bool isAsync, TimeSpan? deadline)
     {
         _listener.Start();
-        _stream = stream;
         _isAsync = isAsync;
         _hit = new Zhit("tcp://" + _listener.LocalEndpoint, deadline: deadline);
     }
@@ -42,41 +39,43 @@ internal sealed class Uploads : IDisposable
     {
         if (words[0] == "limit")
         {
-            Run<StalledStream>(test => test.NamesTheTcpLimit());
+            Run(test => test.NamesTheTcpLimit());
+        }
+        else if (words[0] == "stdin")
+        {
+            Run(test => test.LeavesStandardInputPending());
         }
         else
         {
-            foreach (var ending in new[] { "Busy", "Lost", "Failed", "reply" })
+            foreach (var ending in new[] { "Lost", "Failed", "reply" })
             {
-                Run<WebBody>(test => test.WaitsForTheRead(ending, false));
-                Run<StalledStream>(test => test.LeavesAnotherSourcePending(ending));
+                Run(test => test.WaitsForTheRead(ending));
+                Run(test => test.MayLeaveTheReadPending(ending));
             }
 
-            Run<StalledStream>(test => test.WaitsForTheRead("Busy", true));
-            Run<WebBody>(test => test.StopsWaiting(test._cancel.Cancel));
-            Run<WebBody>(test => test.StopsWaiting(test._hit.Dispose));
-            Run<WebBody>(test => test.StopsWaitingAtTheDeadline(), TimeSpan.FromMilliseconds(QuietMilliseconds));
-            Run<WebBody>(test => test.WaitsForTheWrite());
+            Run(test => test.ReadsNothingBeforeBusy());
+            Run(test => test.StopsWaiting(test._cancel.Cancel));
+            Run(test => test.StopsWaiting(test._hit.Dispose));
+            Run(test => test.StopsWaitingAtTheDeadline(), TimeSpan.FromMilliseconds(QuietMilliseconds));
+            Run(test => test.WaitsForTheWrite());
         }
 
         Console.WriteLine("done");
     }
 
-    private static void Run<T>(Action<Uploads> scenario, TimeSpan? deadline = null)
-        where T : StalledStream, new()
+    private static void Run(Action<Uploads> scenario, TimeSpan? deadline = null)
     {
         foreach (var isAsync in new[] { false, true })
         {
-            using (var test = new Uploads(new T(), isAsync, deadline))
+            using (var test = new Uploads(isAsync, deadline))
             {
                 scenario(test);
             }
         }
     }
 
-    private void WaitsForTheRead(string ending, bool usesOption)
+    private void WaitsForTheRead(string ending)
     {
-        _hit.WaitForStreams = usesOption;
         Upload(ending);
         Check(!_outcome.Wait(QuietMilliseconds), "the call ended during a read");
         _stream.Resume();
@@ -84,24 +83,44 @@ internal sealed class Uploads : IDisposable
         Check(_stream.Uses == 1, "another read started");
     }
 
-    private void LeavesAnotherSourcePending(string ending)
+    private void MayLeaveTheReadPending(string ending)
     {
+        _hit.WaitForStreams = false;
         Upload(ending);
         Expect(ending);
     }
 
+    // Standard input is a pipe that stays open and empty.
+    private void LeavesStandardInputPending()
+    {
+        Start(Console.OpenStandardInput(), new MemoryStream());
+        Check(!_outcome.Wait(QuietMilliseconds), "the call ended early");
+        Send('X', 6, 20);
+        Expect("Lost");
+    }
+
+    private void ReadsNothingBeforeBusy()
+    {
+        Connect(_stream, new MemoryStream());
+        SkipOptions();
+        Check(!_stream.Stalled.Wait(QuietMilliseconds), "a read started without a slot");
+        Send('X', 5, 20);
+        Expect("Busy");
+    }
+
     private void StopsWaiting(Action cancel)
     {
-        Upload("Busy");
+        Upload("Lost");
         cancel();
-        Expect("Busy");
+        Expect("Lost");
     }
 
     private void StopsWaitingAtTheDeadline()
     {
         Start(_stream, new MemoryStream());
-        Send('X', 5, 20);
-        Expect("Busy", "Lost"); // On a slow machine, the deadline comes first.
+        Task.WaitAny(_stream.Stalled, _outcome); // On a slow machine, the deadline comes first.
+        Send('X', 6, 20);
+        Expect("Lost");
     }
 
     private void WaitsForTheWrite()
@@ -127,9 +146,9 @@ internal sealed class Uploads : IDisposable
         Start(_stream, new MemoryStream());
         _stream.Stalled.Wait();
         SkipOptions();
-        if (ending == "Busy" || ending == "Lost")
+        if (ending == "Lost")
         {
-            Send('X', ending == "Busy" ? 5 : 6, 20);
+            Send('X', 6, 20);
         }
         else
         {
@@ -140,7 +159,7 @@ internal sealed class Uploads : IDisposable
         Check(_link.Receive(new byte[1]) == 0, "the connection is still open");
     }
 
-    // Reads the H frame, with which the client offers to keep the connection.
+    // Reads the H frame, with which the client asks for G.
     private void SkipOptions()
     {
         using (var reader = new BinaryReader(new NetworkStream(_link)))
@@ -151,6 +170,12 @@ internal sealed class Uploads : IDisposable
     }
 
     private void Start(Stream source, Stream sink)
+    {
+        Connect(source, sink);
+        _link.Send(new byte[] { (byte)'G', 0, 0, 0, 0 });
+    }
+
+    private void Connect(Stream source, Stream sink)
     {
         _outcome = Task.Factory.StartNew(() => Ask(source, sink), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         _link = _listener.AcceptSocket();
@@ -187,9 +212,9 @@ internal sealed class Uploads : IDisposable
         _link.Send(frame);
     }
 
-    private void Expect(params string[] starts)
+    private void Expect(string start)
     {
-        Check(starts.Any(start => _outcome.Result.StartsWith(start, StringComparison.Ordinal)), "expected " + starts[0] + ", got " + _outcome.Result);
+        Check(_outcome.Result.StartsWith(start, StringComparison.Ordinal), "expected " + start + ", got " + _outcome.Result);
     }
 
     private void Check(bool holds, string fault)
@@ -202,7 +227,7 @@ internal sealed class Uploads : IDisposable
 }
 
 // Reads and writes wait for Resume, and ignore cancellation.
-internal class StalledStream : MemoryStream
+internal sealed class StalledStream : MemoryStream
 {
     private readonly TaskCompletionSource<bool> _stalled = new TaskCompletionSource<bool>();
     private readonly TaskCompletionSource<int> _resumed = new TaskCompletionSource<int>();
@@ -226,13 +251,5 @@ internal class StalledStream : MemoryStream
         Uses++;
         _stalled.TrySetResult(true);
         return _resumed.Task;
-    }
-}
-
-namespace Microsoft.AspNetCore.Mock
-{
-    // The client recognizes a web server's stream by its namespace.
-    internal sealed class WebBody : StalledStream
-    {
     }
 }

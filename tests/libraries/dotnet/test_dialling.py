@@ -73,7 +73,8 @@ class Client:
         self.process = site.start(*command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def __call__(self, mode, *addresses, certificate="web.pfx", ca="issuing.pem"):
-        print(mode, ",".join(addresses), certificate, ca, file=self.process.stdin, flush=True)
+        files = ["-", "-"] if addresses[0].startswith("tcp://") else [certificate, ca]
+        print(mode, ",".join(addresses), *files, file=self.process.stdin, flush=True)
         return self.process.stdout.readline().strip()
 
 

@@ -34,6 +34,12 @@ def test_a_call_that_ends_early_releases_the_callers_streams(site, runtime):
     assert site.run(*fixtures.dotnet("Uploads", runtime), "streams") == "done\n"
 
 
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_a_call_that_ends_early_does_not_wait_for_standard_input(site, runtime):
+    silent_input = 'mkfifo input; exec "$@" <>input'
+    assert site.run("sh", "-c", silent_input, "sh", *fixtures.dotnet("Uploads", runtime), "stdin") == "done\n"
+
+
 @pytest.mark.needs("cc")
 def test_the_error_for_an_unread_request_names_the_tcp_limit(site):
     """On mono, the client sets no limit."""

@@ -6,34 +6,8 @@ from common import class_worker
 
 pytestmark = pytest.mark.needs("dotnet")
 
-# With an argument, this is the next release: it inserts, removes, renames and swaps parameters.
-NATIVE = """
-#include "zhit.hpp"
-
-enum class Colour { red = 1, blue = 7 };
-struct Doc {};
-
-int main(int count, char **) {
-    const bool is_next = count > 1;
-    const auto join = [](int a, int b, int c) { return std::to_string(a) + " " + std::to_string(b) + " " + std::to_string(c); };
-    zhit::server server;
-    server.enumeration<Colour>("Colour").value("red", Colour::red).value("blue", Colour::blue);
-    server.type<Doc>("Doc").method(is_next ? "crop(height, width)" : "crop(width, height)", [](Doc &, int a, int b) { return a - b; });
-    server.function("load()", [] { return std::make_unique<Doc>(); });
-    server.function(is_next ? "render(page, rotate = 0, dpi = 72)" : "render(page, dpi = 72, spare = 0)", join);
-    server.function(is_next ? "scale(page, resolution, spare = 0)" : "scale(page, dpi, spare = 0)", join);
-    server.function(is_next ? "print(page, copies = 1, spare = 0)" : "print(page, dpi = 72, copies = 1)", join);
-    server.function("note(text)", [notes = std::make_shared<std::string>()](std::string text) { return *notes += text; });
-    server.function("mix(list, array, colours)", [join](std::vector<double> list, std::vector<int> array, std::vector<Colour> colours) {
-        return join(static_cast<int>(list.at(0)), array.at(0), static_cast<int>(colours.at(0)));
-    });
-    server.function("crash()", [] { abort(); });
-    return server.serve();
-}
-"""
-
 CLASSES = """
-import hashlib
+import hashlib, os
 
 class Doc:
     def crop(self, width, height): return width - height
@@ -47,6 +21,9 @@ class First:
     def scale(self, page, dpi, spare=0): return f"{page} {dpi} {spare}"
     def print(self, page, dpi=72, copies=1): return f"{page} {dpi} {copies}"
     def digest(self, data): return hashlib.sha256(data.read()).hexdigest().upper()
+    def mix(self, values, array, colours): return f"{values[0]:g} {array[0]} {colours[0]!r}"
+    def note(self, text): return text
+    def crash(self): os._exit(1)
     def receipt(self): yield b"more than one byte"
 
 class NextDoc:
@@ -69,7 +46,7 @@ def serve(site, language, release="first", slots="1"):
         site.write("classes.py", CLASSES)
         class_worker(site, f"classes:{release.title()}", "--pool", release, "--slots", slots)
     else:
-        program = [fixtures.c(NATIVE, name="safeguards.cpp"), *([release] if release == "next" else [])]
+        program = [fixtures.c(fixtures.TESTS / "dotnet/safeguards.cpp"), *([release] if release == "next" else [])]
         site.worker("--pool", release, "--slots", slots, "--server", "--", *program)
     return site.listener("--pool", release, "--wait", "30s", address=f"{release}.sock")
 
@@ -83,7 +60,7 @@ def test_a_retry_after_busy_sends_the_whole_upload(site):
     assert run(site, "retry", serve(site, "python"), busy) == [
         *(f"{kind}: whole" for kind in ["file", "memory", "subclass", "gzip"] * 2),
         "the subclass was read 0 times",
-        "raw: at 3",
+        "a raw request was read 0 times",
     ]
 
 
@@ -101,12 +78,22 @@ def test_close_throws_if_a_crash_took_objects_that_were_still_alive(site):
 
 
 @pytest.mark.needs("c++")
+def test_dispose_waits_for_destructors_but_closing_after_a_timeout_does_not(site):
+    assert run(site, "finish", serve(site, "c++")) == ["whole", "whole", "124", "after a timeout: returned"]
+
+
+@pytest.mark.parametrize(("language", "blue"), [("python", 0), pytest.param("c++", 7, marks=pytest.mark.needs("c++"))])
+def test_call_sends_an_enum_by_name_only_where_a_c_server_expects_one(site, language, blue):
+    assert run(site, "enums", serve(site, language)) == [f"5 6 {blue}, a", "5 6 1", "1 72 0", "4 answered"]
+
+
+@pytest.mark.needs("c++")
 def test_the_first_interface_calls_keep_their_order_and_arguments(site):
     assert run(site, "order", serve(site, "c++")) == ["5 6 7", "abc", "2"]
 
 
 @pytest.mark.parametrize("language", ["python", pytest.param("c++", marks=pytest.mark.needs("c++"))])
-def test_a_checked_interface_fails_once_its_parameters_have_moved(site, language):
+def test_an_interface_fails_once_its_parameters_have_moved(site, language):
     lines = run(site, "release", serve(site, language), serve(site, language, "next"))
     moved = "its parameter {} has moved from position {} to {}; update the caller's interface"
     assert lines[0] == "1 300 0"
@@ -115,4 +102,7 @@ def test_a_checked_interface_fails_once_its_parameters_have_moved(site, language
         moved.format("width", 1, 2),
         moved.format("copies", 3, 2),
     ]
-    assert lines[6:] == ["omitted: 1 0 72", "renamed: 1 300 0", "unchecked: 1 300 72", "unchecked: 1 300 72", "1 warning"]
+    assert lines[6:8] == ["omitted: 1 0 72", "renamed: 1 300 0"]
+    assert lines[8].endswith(moved.format("dpi", 2, 3))
+    assert lines[9].startswith("IPartlyNamed.Render, parameter dpi: it has another position in render(")
+    assert lines[10:] == ["rolled back: 1 300 0"]

@@ -125,6 +125,11 @@ $cases = [
         $refuses('empty address', "$address,");
         $refuses('HOST:PORT', 'tcp://127.0.0.1:65536');
         $refuses('option ca', 'tls://127.0.0.1:1', ca: 'missing.pem');
+        $refuses('not encrypted', 'tls://127.0.0.1:1,tcp://127.0.0.1:1', ca: __FILE__);
+        $refuses('not encrypted', 'tcp://127.0.0.1:1', certificate: __FILE__);
+        $pem = "-----BEGIN PRIVATE KEY-----\nsecret";
+        $quoted = fn () => new Hit('tls://127.0.0.1:1', certificate: $pem);
+        same(str_contains((string) thrown(InvalidArgumentException::class, 'PEM text', $quoted), 'secret'), false);
         thrown(Zhit\Unreachable::class, 'too long', fn () => new Hit(str_repeat('p', 108)));
     },
 ];

@@ -22,6 +22,9 @@ foreach ([fopen('upload', 'w+b'), tmpfile(), fopen('php://temp', 'w+b'), fopen('
 
 $filtered = fopen('php://filter/read=string.rot13/resource=upload', 'rb');
 $refuse($filtered);
-same(ftell($filtered) > 0, true);
+same(ftell($filtered), 0);
+
+$pieces = (fn () => yield throw new LogicException('the generator has started'))();
+$refuse($pieces);
 
 echo "done\n";

@@ -13,7 +13,7 @@ def test_options_are_sanitized_and_only_one_process_uses_a_forked_hit(site):
     passes_with_mock(site, "php", Path(__file__).with_name("basics.php"))
 
 
-def test_busy_rewinds_only_plain_files_and_memory_streams(site):
+def test_busy_leaves_every_source_unread(site):
     assert site.run("php", Path(__file__).with_name("retries.php"), site.listener("--wait", "50ms")) == "done\n"
 
 

@@ -31,6 +31,12 @@ def test_a_cpp_generator_is_read_in_batches(site):
 
 
 @pytest.mark.needs("c++")
+def test_close_waits_for_destructors_and_throws_if_they_may_not_have_run(site):
+    site.worker("--slots", "4", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/safeguards.cpp"))
+    assert run(site, "endings.php") == "passed\n"
+
+
+@pytest.mark.needs("c++")
 def test_a_large_result_is_in_memory_only_once(site):
     site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
     assert run(site, "large.php") == "60000000 true 70000000\n"

@@ -34,7 +34,7 @@ public byte[] AskWith(byte[] request, IProgress<Progress> progress, Cancellation
 }
 
 /// <summary>Sends a request in pieces, and writes its reply to a stream as it arrives. If a stream throws, the Hit ends.</summary>
-/// <param name="request">Is read to its end on another thread, and stays open.</param>
+/// <param name="request">Is read to its end on another thread once the Hit has its slot, and stays open.</param>
 /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
 /// <param name="progress">Gets the server's reports of progress, or is null.</param>
 /// <param name="cancellationToken">As for <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
@@ -64,7 +64,7 @@ public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, Cance
 }
 
 /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
-/// <param name="request">Is read to its end, and stays open.</param>
+/// <param name="request">Is read to its end once the Hit has its slot, and stays open.</param>
 /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
 /// <param name="progress">Gets the server's reports of progress, or is null.</param>
 /// <param name="cancellationToken">Asks the server to stop.</param>

@@ -3,7 +3,10 @@
 /// Your interface. Its methods take the arguments of <see cref="Call(string, object[])"/>, and block unless they return a task.
 /// Further interfaces stand for handles.
 /// </typeparam>
-/// <returns>An object for this Hit. If the server lacks a method, its call throws <see cref="MissingMethodException"/>.</returns>
+/// <returns>
+/// An object for this Hit. A call throws <see cref="MissingMethodException"/> if the server lacks the method, and <see cref="Mismatch"/> if
+/// the server has a parameter of the same name at another position.
+/// </returns>
 public T As<T>()
     where T : class
 {

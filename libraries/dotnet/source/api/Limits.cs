@@ -4,9 +4,6 @@ public const int MaxLabelBytes = 256;
 /// <summary>The most bytes that a reply can have as an array. Read longer replies into a stream.</summary>
 public const int MaxReplyBytes = 0x7FFFFFC7;
 
-/// <summary>How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried.</summary>
-public const int MaxReplayBytes = 16 << 20;
-
 /// <summary>How long a listener may stay silent while the client connects. Then the client tries the next address.</summary>
 public const int ConnectMilliseconds = 3000;
 
@@ -34,6 +31,7 @@ private const string LongestTtl = "24h";
 private const int DeadHostMilliseconds = 60000; // Linux also applies it to a healthy listener that does not read.
 private const int HeadBytes = 5;
 private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
+private const int InvalidOption = 2;
 private const int NoBroker = 4;
 private const int NoSlot = 5;
 private const int ConnectionFailed = 6;
