@@ -154,12 +154,7 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     let plain = format!("tcp://127.0.0.1:{}", remote.listen(&["--insecure"]));
     let working = remote.listen_as("host", &["--wait", "30s"]);
     let busy = remote.listen_as("host", &["--pool", "none", "--wait", "100ms"]);
-    // mono does not check the host name if the CA is missing from its own trust store.
-    let names: &[&str] = if program == "mono" {
-        &["false"]
-    } else {
-        &["false", "beta"]
-    };
+    let names = ["false", "beta"];
     let untrusted: Vec<String> = names.iter().map(|name| remote.listen_as(name, &[])).collect();
     let (_socket, dead) = dead();
     // This listener accepts connections but never answers.
@@ -178,6 +173,9 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
             "pem"
         };
         let mut start = remote.host.run_program(&client[0], &words);
+        if addresses.starts_with("tcp://") {
+            return start.run();
+        }
         if !name.is_empty() {
             start = start.env("ZHIT_CERTIFICATE", certificate(&format!("{name}.{form}")));
         }
@@ -191,7 +189,7 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
         };
         assert_eq!(first, second, "the thread");
     };
-    assert_answers(ask(&[&plain], "web1", &["t", "t"]));
+    assert_answers(ask(&[&plain], "", &["t", "t"]));
     // The client starts at a random address, so it will probably have to skip some that do not work.
     let all = [&dead, &dead, &busy, &busy, &dead, &busy, &silent, &working];
     assert_answers(ask(&all, "web1", &["t", "t"]));
