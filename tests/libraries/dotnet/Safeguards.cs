@@ -21,7 +21,7 @@ internal static class Safeguards
 
     internal interface IDoc : IDisposable
     {
-        Task<int> Crop(int width, int height);
+        Task<int> Crop(int across, int down);
     }
 
     internal interface INotes

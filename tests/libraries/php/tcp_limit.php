@@ -17,8 +17,9 @@ function socket_set_option(\Socket $socket, int $level, int $name, int $value): 
     return \socket_set_option($socket, $level, $name, $isLimit ? intdiv($value, 60) : $value);
 }
 
+$files = str_starts_with($argv[1], 'tls://') ? ['certificate' => 'own.pem', 'ca' => 'ca.pem'] : [];
 try {
-    (new Hit($argv[1], certificate: 'own.pem', ca: 'ca.pem'))->ask(str_repeat('x', 30_000_000));
+    (new Hit($argv[1], ...$files))->ask(str_repeat('x', 30_000_000));
 } catch (Lost $error) {
     echo $error->getMessage();
 }

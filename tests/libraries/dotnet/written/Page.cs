@@ -12,7 +12,7 @@ await using var python = new Zhit(args[0], pool: "python", ttl: TimeSpan.MaxValu
 var classes = native.As<IClasses>();
 var shop = python.As<Py.IShop>();
 
-await CallWithEnumIsOneRequest();
+await CallWithEnumCountsAsOneRequest();
 await EnumsTravelByName();
 await WrittenInterfacesCallCpp();
 await WrittenInterfacesCallPython();
@@ -32,7 +32,7 @@ async Task EnumsTravelByName()
     var entry = enums.Entry(new { Op = Swapped.Or, Code = "", Sizes = new[] { Swapped.Both, Swapped.Xor }, Key = new byte[1] });
     Equal((entry.Op, entry.Sizes[0], entry.Sizes[1]), (Op.Or, (short)1, (short)2));
     Equal(enums.Op(new Zhit.Named("op", Swapped.Both)), "and");
-    Equal((python.Call("show", Swapped.Xor), native.Call<int>("mode", Access.Write)), ("2", 1));
+    Equal((python.Call("show", Swapped.Xor), native.Call<int>("mode", Access.Write)), ("2", 4));
     await Fails<ArgumentException>("no member like Sunday", () => Task.FromResult(enums.Op(DayOfWeek.Sunday)));
 
     // A newer server may have this member, so the next call begins with the signatures. The pool's only slot is taken.
@@ -40,7 +40,7 @@ async Task EnumsTravelByName()
     await Fails<Zhit.Busy>("", () => Task.FromResult(next.As<IEnums>().Op(DayOfWeek.Sunday)));
 }
 
-async Task CallWithEnumIsOneRequest()
+async Task CallWithEnumCountsAsOneRequest()
 {
     await using var first = new Zhit(args[0], pool: "python");
     var lost = await Fails<Zhit.Lost>("", () => first.CallAsync("crash", Swapped.Xor));

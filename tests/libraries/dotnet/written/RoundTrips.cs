@@ -27,7 +27,7 @@ await using (var hit = new Zhit(args[0], timeout: "300ms"))
     Console.WriteLine(await Outcome(() => hit.CallAsync("mode", 1)));
 }
 
-await using (var hit = new Zhit(args[0], timeout: "300ms"))
+await using (var hit = new Zhit(args[0], timeout: "300ms") { WaitForStreams = false })
 {
     Console.WriteLine(await Outcome(() => Task.FromResult(hit.Call("refuse", new Visitor(Timeout.Infinite, -1)))));
 }
