@@ -14,13 +14,11 @@ from typing import NamedTuple
 VARIABLE = "ZHIT_WARNINGS"
 REMEMBERED = 10_000  # How many texts `warn_once` remembers. Beyond that, a warning may be printed again.
 
-# Most programs that get these warnings work, and passed with `error` in the release before the warning.
-NEVER_ERRORS = frozenset({"fork-ignored", "directory-left"})
-
 _IGNORE = re.compile(r"ignore:([a-z0-9-]+)")
 
 pending: dict[str, str] = {}  # The errors that `raise_pending` has not raised yet, as texts by warning name.
 _failed: set[str] = set()  # The names of all warnings that counted as errors in this process.
+unfinished: dict[object, list[str]] = {}  # The errors about lost work that no `close` has raised yet, by pool.
 _printed: dict[str, object] = {}
 
 
@@ -48,7 +46,7 @@ class Rules(NamedTuple):
         return cls(is_strict, frozenset(ignored), invalid)
 
     def is_error(self, name: str) -> bool:
-        return self.is_strict and name not in self.ignored and name not in NEVER_ERRORS
+        return self.is_strict and name not in self.ignored
 
 
 def rules() -> Rules:
@@ -103,11 +101,15 @@ def raise_pending() -> None:
 
 
 def fail_exit() -> None:
-    """Exits with code 1 if a warning counted as an error. Call this last: it uses `os._exit`, the only way left to change the exit code."""
-    if not _failed or Process.is_server:
+    """Exits with code 1 if work was lost, or a warning counted as an error.
+
+    Call this last: it uses `os._exit`, the only way left to change the exit code."""
+    for texts in unfinished.copy().values():
+        _write("".join(f"zhit: {text}\n" for text in texts))
+    if not (_failed or unfinished) or Process.is_server:
         return
-    remedy = ",".join(f"ignore:{name}" for name in sorted(_failed))
-    _write(f"zhit: the exit code is 1, because {VARIABLE} has error; remove the cause of each warning, or add {remedy}\n")
+    if remedy := ",".join(f"ignore:{name}" for name in sorted(_failed)):
+        _write(f"zhit: the exit code is 1, because {VARIABLE} has error; remove the cause of each warning, or add {remedy}\n")
     with contextlib.suppress(Exception):
         sys.stdout.flush()
     os._exit(1)
@@ -116,6 +118,7 @@ def fail_exit() -> None:
 def forget_errors() -> None:
     pending.clear()
     _failed.clear()
+    unfinished.clear()
 
 
 def _write(line: str) -> None:

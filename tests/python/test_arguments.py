@@ -4,6 +4,7 @@ import ast
 import concurrent.futures
 import contextlib
 import inspect
+import itertools
 import re
 import subprocess
 import sys
@@ -37,16 +38,14 @@ VALUES = {
 }
 LEFT_OUT = {"`address`": ["in_process"], "`in_process`": [], "[without the executable]": ["in_process", "address", "certificate", "ca"]}
 
-# Only a pool without the program takes the unit "milliseconds".
-UNITS = [unit for unit in serve_flags._UNITS if not unit.startswith("millisecond")]
 DURATIONS = [
-    *(f"3000000{unit}" if unit[0] in "nuµ" else f"0.5{unit}" if unit[0] == "y" else f"3{unit}" for unit in UNITS),
+    *(f"3000000{unit}" if unit[0] in "nuµ" else f"0.5{unit}" if unit[0] == "y" else f"3{unit}" for unit in serve_flags._UNITS),
     "1S",
     "2 Hours",
     "1m 30s",
     "1.5H2MS",
 ]
-INVALID = ["5", "5M", "1h 5M", "5 parsecs", "5 microseconds", "-5s", "s", ""]
+INVALID = ["5", "5M", "1h 5M", "5 parsecs", "5 microseconds", "5 milliseconds", "500msecs", "2mn", "-5s", "s", ""]
 
 FAILS = """
 class Detail:
@@ -119,32 +118,24 @@ def test_durations_are_those_of_the_program(site):
             serve_flags.seconds("timeout", duration)
 
 
-def test_another_unit_counts_by_its_first_letters_and_warns(warnings):
-    equal([serve_flags.seconds("timeout", each) for each in ("500msecs", "2mn")], [0.5, 120])
-    assert "timeout='2mn' counts as 120 s" in warnings()
-
-
-def test_a_builtin_type_in_handles_gets_a_warning(warnings):
+def test_a_builtin_type_in_handles_is_refused():
     class Options(dict):
         pass
 
     class Printer:
         handles = (list,)
 
-        def options(self):
-            return {}, Options()
-
-    with zhit.Pool(Printer, handles=[dict, Options], in_process=True).open() as printer:
-        equal([type(each) is dict for each in printer.options()], [True, False])
-    assert "each plain dict and list despite handles" in warnings()
+    with raises(ValueError, "cannot use dict and list in handles"):
+        zhit.Pool(Printer, handles=[dict, Options], in_process=True)
     zhit.Pool(Options, handles=[Options, object], in_process=True)
-    equal(warnings(), "")
 
 
 @pytest.mark.parametrize(("words", "cause"), [(["profiler.py"], "inside of"), (["-"], "no source"), (["script.py"], "")])
 def test_import_script_warns_if_it_cannot_reach_the_script(site, words, cause):
-    site.write("profiler.py", "exec(open('script.py').read(), {'__name__': '__main__', '__file__': 'script.py'})")
-    with site.write("script.py", "import zhit\nzhit.Executor(1, import_script=True)").open() as script:
+    site.write(
+        "profiler.py", "if __name__ == '__main__': exec(open('script.py').read(), {'__name__': '__main__', '__file__': 'script.py'})"
+    )
+    with site.write("script.py", "import zhit\nif __name__ == '__main__': zhit.Executor(1, import_script=True)").open() as script:
         site.run(sys.executable, *words, stdin=script)
     equal([cause in line for line in site.log("run").splitlines()], [True] * bool(cause))
 
@@ -166,34 +157,17 @@ def test_map_uses_a_replaced_submit_as_the_standard_library_does(here):
 
     equal(outcome(tracking(zhit.Executor(1))), outcome(tracking(concurrent.futures.ProcessPoolExecutor(1))))
     with tracking(zhit.Executor(1)) as executor:
-        results = executor.map(int, "12x4", chunksize=4)
-        equal([next(results), next(results)], [1, 2])
         with raises(ValueError, "'x'") as caught:
-            next(results)
+            next(executor.map(int, "12x4", chunksize=4))
         equal((vars(caught[0]), executor.futures[0].exception(PATIENCE)), ({}, caught[0]))
+        equal(list(itertools.islice(executor.map(abs, itertools.count(), buffersize=2), 3)), [0, 1, 2])
         unread = executor.map(abs, range(7), buffersize=1, chunksize=2)
     equal(list(unread), list(range(7)))
 
 
-def test_map_warns_of_an_assigned_submit_that_changes_a_job(here, warnings):
-    with zhit.Executor(1) as executor:
-        executor.submit = lambda fn, *args, original=executor.submit: original(lambda: -fn(*args))
-        equal(list(executor.map(abs, [-1, -2])), [1, 2])
-        assert "write concurrent.futures.Executor.map(executor, ...)" in warnings()
-        equal(list(concurrent.futures.Executor.map(executor, abs, [-1, -2])), [-1, -2])
-
-
-def test_map_warns_of_the_submit_of_a_pool_or_subclass(here, warnings):
-    class Named(zhit.Executor):
-        def submit(self, name, *job):
-            return super().submit(*job)
-
+def test_the_map_of_a_pool_never_calls_submit(here, warnings):
     pool = tracking(zhit.Pool("probe:Probe", in_process=True))
-    equal((list(pool.map("run", "123", chunksize=2)), pool.futures), ([1, 2, 3], []))
-    assert "does not call the pool's replaced submit" in warnings()
-    with Named(1) as executor:
-        equal(list(executor.map(abs, [-1])), [1])
-    assert "does not call the submit of Named" in warnings()
+    equal((list(pool.map("run", "123", chunksize=2)), pool.futures, warnings()), ([1, 2, 3], [], ""))
 
 
 @both
@@ -227,7 +201,7 @@ def test_a_server_imports_a_script_with_a_long_expression(site):
 
 def test_a_broken_stderr_fails_no_warning():
     with contextlib.redirect_stderr(object()):
-        zhit.Pool(dict, handles=[bytes], in_process=True)
+        zhit.Pool(dict, sandbox=True, in_process=True)
 
 
 @pytest.mark.parametrize(

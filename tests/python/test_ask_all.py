@@ -125,8 +125,3 @@ def test_ask_all_reads_the_field_of_failed_servers():
     equal(problems(failed_servers=servers), ({"a/w1/1": "any text"}, ["a/w1/2"]))
     equal(problems(failed_servers=[]), ({}, ["a/w1"]))
     equal(problems(failed_servers=servers[:1], verdict="ok"), ({"a/w1/1": "any text"}, []))
-
-
-@pytest.mark.parametrize("old", [{}, {"failed_servers": None}])
-def test_ask_all_reads_the_sentence_without_the_field(old):
-    equal(problems(**old), ({"a/w1/7": "the server (pid 7) has ended (exit 9)"}, ["a/w1/8"]))

@@ -1,6 +1,7 @@
 """With pickle, a page reads attributes and uses special methods. Without it, a page gets errors instead of wrong answers."""
 
 import asyncio
+import operator
 import threading
 from unittest import mock
 
@@ -161,38 +162,34 @@ def test_a_handle_without_special_methods_is_a_plain_object(book):
 
 
 @with_children_too
-def test_a_comparison_after_the_block_uses_identities(books, capsys):
+def test_a_comparison_after_the_block_is_refused(books):
     with books.open() as book:
         _, full, same = book
-    assert full == full  # noqa: PLR0124
-    assert full != same
-    warning = capsys.readouterr().err
-    assert "compare identities" in warning and "the Hit has ended" in warning
+    check_comparisons(full, same, "the Hit has ended")
 
 
-def check_identities(first: object, second: object, capsys: pytest.CaptureFixture[str]) -> None:
-    """The objects of the two handles are equal."""
-    assert first not in [None] and not capsys.readouterr().err
-    left = [first, second]
-    left.remove(second)
-    assert left[0] is first and second not in left
-    assert first != second and first != 1 and first == mock.ANY
-    equal(capsys.readouterr().err.count("compare identities"), 1)
+def check_comparisons(first: object, second: object, cause: str) -> None:
+    """Only the comparisons that need no server work."""
+    assert first == first and first not in [None]  # noqa: PLR0124
+    for compare in operator.eq, operator.ne:
+        for other in second, 1:
+            with raises(TypeError, cause):
+                compare(first, other)
 
 
 @without_servers
-def test_a_comparison_with_asyncio_uses_identities(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_comparison_with_asyncio_is_refused() -> None:
     async def compare() -> None:
         async with zhit.Pool(PlainBook, in_process=True).open() as book:
-            check_identities(await book.sheet(1), await book.sheet(2), capsys)
+            check_comparisons(await book.sheet(1), await book.sheet(2), "with asyncio")
 
     asyncio.run(compare())
 
 
 @without_servers
-def test_a_comparison_without_pickle_uses_identities(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_comparison_without_pickle_is_refused() -> None:
     with zhit.Pool(PlainBook, in_process=True, pickle=False).open() as book:
-        check_identities(book.sheet(1), book.sheet(2), capsys)
+        check_comparisons(book.sheet(1), book.sheet(2), "without pickle")
 
 
 @without_servers

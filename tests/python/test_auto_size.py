@@ -124,9 +124,9 @@ def test_a_bad_size_is_refused(arguments, kind, text):
 @pytest.mark.parametrize("name", ["processes", "slots"])
 def test_with_an_address_auto_fails_the_jobs_that_need_a_number(here, capsys, name):
     pool = zhit.Pool("probe:Probe", address=host(here, "probe", "probe:Probe"), wait=60, **{name: "auto"})
-    assert f"cannot use {name}='auto' with address" in capsys.readouterr().err
+    equal(capsys.readouterr().err, "")
     with raises(ValueError, f"pass --{name} auto"):
         pool.submit("run", "1")
     with raises(ValueError, f"pass --{name} auto"):
         pool.map("run", ["1"])
-    equal(pool.call("run", "1"), 1)  # This worked in 0.14.0.
+    equal(pool.call("run", "1"), 1)

@@ -75,10 +75,10 @@ def test_method_of_changed_instance_is_refused(books, change):
         pool.submit(book.scale, 1)
 
 
-def test_setup_may_change_the_new_instance_and_gets_a_warning(books, capsys):
+def test_method_of_a_class_with_setup_is_accepted(books, capsys):
     book = books.Tuned()
     assert zhit.Pool(books.Tuned, in_process=True).call(book.scale, 1) == 2
-    assert "may differ from yours after the server's setup" in capsys.readouterr().err
+    assert capsys.readouterr().err == ""
 
 
 def test_instance_is_compared_with_result_of_factory(books):

@@ -6,7 +6,7 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from support import equal
+from support import Site, equal
 
 PROGRAMS = Path(__file__).parent / "programs/test_copies"
 ENGINE = (PROGRAMS / "engine.py").read_text()
@@ -61,6 +61,11 @@ def test_a_class_of_a_script_is_copied(site, name):
 
 def test_a_redefined_class_gets_new_servers(site):
     equal(site.run(sys.executable, "-c", REDEFINES), "ok\n")
+
+
+@pytest.mark.modes("program", "children")
+def test_a_copy_follows_its_globals(site: Site) -> None:
+    site.run(sys.executable, "-c", (PROGRAMS / "follows.py").read_text())
 
 
 def test_a_copy_finds_a_module_of_the_callers_former_path(site):

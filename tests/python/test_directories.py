@@ -1,4 +1,4 @@
-"""Servers don't follow `os.chdir`, so a pool warns when an argument names a file that they would miss."""
+"""Servers don't follow `os.chdir`, so a pool refuses an argument that names one file here and another there."""
 
 import asyncio
 import operator
@@ -41,7 +41,7 @@ def restore(pool: Any, monkeypatch: pytest.MonkeyPatch) -> None:
 
 CALLS: dict[str, Callable[[Any], object]] = {
     "text": lambda pool: pool.call("take", 1, "both.txt"),
-    "keyword": lambda pool: pool.call("take", path=Path("new.txt")),
+    "keyword": lambda pool: pool.call("take", path=Path("both.txt")),
     "asyncio": lambda pool: asyncio.run(pool.call_async("take", "both.txt")),
     "chunk": lambda pool: list(pool.map("take", ["word", "both.txt"], chunksize=2)),
     "ask_all": lambda pool: pool.ask_all("load", "both.txt"),
@@ -49,28 +49,25 @@ CALLS: dict[str, Callable[[Any], object]] = {
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_another_file_warns_once_and_is_never_an_error(
-    pool: Any, call: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("ZHIT_WARNINGS", "error")
+def test_a_name_of_two_files_is_refused(pool: Any, call: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ZHIT_WARNINGS", "ignore:directory-left")
     os.chdir("other")
-    for _ in range(2):
+    with pytest.raises(ValueError, match=r"cannot pass 'both.txt'.*pass an absolute path"):
         CALLS[call](pool)
-    assert capsys.readouterr().err.count("[directory-left]") == 1
 
 
-def test_a_change_inside_a_block_counts(pool: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_change_inside_a_block_counts(pool: Any) -> None:
     with pool.open() as files:
         files.take("both.txt")
-        assert capsys.readouterr().err == ""
         os.chdir("other")
-        files.take("both.txt")
-    assert "[directory-left]" in capsys.readouterr().err
+        with pytest.raises(ValueError, match="another file"):
+            files.take("both.txt")
+        files.take("a label")
 
 
-def test_other_arguments_do_not_warn(pool: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_other_arguments_are_sent(pool: Any, capsys: pytest.CaptureFixture[str]) -> None:
     os.chdir("other")
-    pool.call("take", "missing.txt", "files.py", os.path.abspath("new.txt"), ".", "", "a\0b", "\ud800", "x" * 300, "x" * 5000)
+    pool.call("take", "missing.txt", "new.txt", "files.py", os.path.abspath("both.txt"), ".", "", "a\0b", "\ud800", "x" * 300, "x" * 5000)
     assert capsys.readouterr().err == ""
 
 
@@ -88,10 +85,9 @@ def test_an_object_that_poses_as_text_is_still_sent(pool: Any) -> None:
     pool.call("take", Lazy())
 
 
-def test_executors_and_named_pools_are_exempt(capsys: pytest.CaptureFixture[str]) -> None:
+def test_executors_and_named_pools_are_exempt() -> None:
     with zhit.Pool("files:Files", pool="named", wait=60) as named, zhit.Executor(1) as executor:
         executor.submit(len, "").result()
         os.chdir("other")
         named.call("take", "both.txt")
-        executor.submit(len, "both.txt").result()
-    assert "[directory-left]" not in capsys.readouterr().err
+        assert executor.submit(len, "both.txt").result() == 8

@@ -8,7 +8,9 @@ import os
 import pathlib
 import signal
 import sys
+from collections.abc import Callable
 from concurrent.futures import BrokenExecutor
+from typing import Any
 
 import pytest
 import zhit
@@ -201,70 +203,19 @@ def test_the_servers_of_a_forgotten_executor_end():
     wait_for_end(zhit.Executor(1).submit(os.getpid).result())
 
 
-def apply(function, *args):
-    return function(*args)
+def reverse(function: Callable[..., list[Any]], *args: Any) -> list[Any]:
+    return function(*args)[::-1]
 
 
-@pytest.mark.parametrize(
-    "wrap", [lambda *job: (apply, *job), lambda function, *args: (lambda: function(*args),)], ids=["argument", "closure"]
-)
-@pytest.mark.parametrize(("chunksize", "first"), [(1, 2), (2, [2, 3])])
-def test_map_starts_no_job_for_a_submit_that_wraps(here, wrap, chunksize, first):
-    futures = []
-    with zhit.Executor(1) as executor:
+@pytest.mark.parametrize("is_assigned", [False, True])
+def test_map_passes_each_chunk_through_a_submit_that_changes_it(is_assigned: bool) -> None:
+    def outcome(base: Any) -> list[int]:
+        def submit(self: Any, *job: Any) -> Any:
+            return base.submit(self, reverse, *job)
 
-        def submit(*job, original=executor.submit):
-            futures.append(original(*wrap(*job)))
-            return futures[-1]
+        with (base if is_assigned else type("Reversing", (base,), {"submit": submit}))(1) as executor:
+            if is_assigned:
+                executor.submit = functools.partial(submit, executor)
+            return list(executor.map(pow, range(5), [2] * 5, chunksize=2))
 
-        executor.submit = submit
-        equal(list(executor.map(abs, [-2, -3, -4], chunksize=chunksize)), [2, 3, 4])
-        equal([future.result(PATIENCE) for future in futures], [first])
-        del executor.submit
-        equal(executor.submit(abs, -5).result(), 5)
-
-
-@pytest.mark.parametrize(
-    "assigned",
-    [
-        pytest.param(lambda submit, name, *job: submit(*job), id="named"),
-        pytest.param(lambda submit, *job: submit(*job).result(), id="blocking"),
-        pytest.param(lambda submit, *job: submit(*job, base=16), id="keyword"),
-        pytest.param(lambda submit, fn, *args: submit(lambda: ("timed", fn(*args))), id="wrapped"),
-        pytest.param(lambda submit, *job: concurrent.futures.Future(), id="deferred"),
-    ],
-)
-def test_map_ignores_an_assigned_submit_that_has_another_meaning(here, assigned):
-    for chunksize in 1, 2:
-        with zhit.Executor(1) as executor:
-            executor.submit = functools.partial(assigned, executor.submit)
-            equal(list(executor.map(int, ["10", "11", "12"], chunksize=chunksize, timeout=PATIENCE)), [10, 11, 12])
-
-
-def test_a_submit_that_watches_map_starts_its_own_job_first(here):
-    own = []
-    with zhit.Executor(1) as executor:
-        plain = executor.submit
-
-        def submit(function, *args):
-            own.append(plain(pow, 2, 10))
-            return plain(function, *args)
-
-        executor.submit = submit
-        assert list(executor.map(abs, [-1, -2])) == [1, 2]
-        assert [future.result() for future in own] == [1024, 1024]
-
-
-def test_a_submit_that_watches_map_starts_jobs_from_a_callback(here):
-    later = []
-    with zhit.Executor(1) as executor:
-
-        def submit(*job, original=executor.submit):
-            future = original(*job)
-            future.result(PATIENCE)  # So the callback runs on this thread.
-            future.add_done_callback(lambda done: later.append(original(str, done.result())))
-            return future
-
-        executor.submit = submit
-        equal(list(executor.map(abs, [-1, -2])), [1, 2])
-        equal([future.result(PATIENCE) for future in later], ["1", "2"])
+    equal([outcome(zhit.Executor), outcome(concurrent.futures.ProcessPoolExecutor)], [[1, 0, 9, 4, 16]] * 2)

@@ -58,10 +58,9 @@ if __name__ == "__main__":
             print(*(executor.submit(job).result() for job in (read, lambda: (MODEL, CACHE, OTHER))))
 """
 
-UNGUARDED = """import zhit
-executor = zhit.Executor(1, import_script=True)
-future = executor.submit(abs, -1)
-print(future.result())
+OUTSIDE = """import zhit
+if __name__ == "__main__": pass
+print(zhit.Executor(1, import_script=True).submit(abs, -1).result())
 """
 
 KEPT_FILE = """import io, zhit._caller.jobs
@@ -71,8 +70,9 @@ def keep(file): FILES.append(file)
 def write(): FILES[0].write(b"new")
 with zhit.Executor(1) as executor, executor._Executor__jobs._lock:
     executor.submit(keep, io.BytesIO(b"old"))
-    executor.submit(write).add_done_callback(id)  # The Hit ends after this job.
+    (late := executor.submit(write)).add_done_callback(id)  # The Hit ends after this job.
     executor.submit(abs, 1)
+print(repr(late.exception()))
 """
 
 BACKPORT = """import os, sys
@@ -88,8 +88,7 @@ def run(site, source, *words, **more):
 
 def test_copies_keep_their_slots_and_draw_their_own_numbers(site):
     site.run(sys.executable, PROGRAMS / "copies.py")
-    [warning] = site.log("run").splitlines()
-    assert "random generator that own uses" in warning
+    equal(site.log("run"), "")
 
 
 @both
@@ -103,9 +102,9 @@ def test_an_imported_script_and_its_copies_get_the_globals_of_the_initializer(si
     equal(run(site, INITIALIZED), "(7, {'n': 7}) (7, {'n': 7}, 1)\n" * 2)
 
 
-def test_an_imported_script_without_a_guard_stops_at_its_first_job(site):
-    equal(run(site, UNGUARDED), "1\n")
-    assert "has no main guard" in site.log("run")
+def test_an_imported_script_that_submits_outside_its_guard_fails(site):
+    equal(run(site, OUTSIDE, code=1), "")
+    assert "cannot start an executor inside a server" in site.log("run"), site.log("run")
 
 
 @pytest.mark.parametrize(("choice", "warnings"), [("None", 1), ("False", 0)])
@@ -115,9 +114,8 @@ def test_a_missed_statement_gets_one_warning(site, choice, warnings):
     equal(["line 2; pass import_script=True" in line for line in site.log("run").splitlines()], [True] * warnings)
 
 
-def test_a_repeated_job_that_changes_a_kept_file_gets_the_warning(site):
-    run(site, KEPT_FILE)
-    assert "has changed its copy of the BytesIO" in site.log("run")
+def test_a_repeated_job_that_changes_a_kept_file_fails(site):
+    assert run(site, KEPT_FILE).startswith("TypeError('cannot copy back the file of ")
 
 
 def test_only_statements_with_other_effects_count():

@@ -4,7 +4,7 @@ import json
 import sys
 
 import pytest
-from support import equal
+from support import Site, equal
 
 has_notes = sys.version_info >= (3, 11)
 
@@ -120,36 +120,42 @@ def test_there_is_no_note_without_a_script(shared_site):
     equal(json.loads(shared_site.run(sys.executable, "-c", source)), ["NameError('no')", "no", []])
 
 
-def use_struct(site, definition, job, warnings):
+def use_struct(site, definition, job, code=0):
     site.write("models.py", MODELS)
     source = STRUCT.format(definition=definition, job=job)
-    return site.run(sys.executable, "-c", source, env={"ZHIT_WARNINGS": warnings})
+    return site.run(sys.executable, "-c", source, code=code)
 
 
 @pytest.mark.needs("module msgspec")
-def test_a_copied_struct_that_loses_its_fields_causes_a_warning_with_the_remedy(site):
-    equal(use_struct(site, "class Event(Base): user: str", "Event.__name__", ""), "Event\n")
-    log = site.log("run")
-    assert "Struct Event lacks its fields" in log and "import_script=True" in log, log
+def test_a_copied_struct_that_loses_its_fields_is_refused_with_the_remedy(site):
+    equal(use_struct(site, "class Event(Base): user: str", "Event.__name__", code=1), "")
+    log = site.log("run").splitlines()[-1]
+    assert log.startswith("TypeError") and "Struct Event would lack its fields" in log and "import_script=True" in log, log
 
 
 @pytest.mark.needs("module msgspec")
-def test_a_copied_struct_without_fields_of_its_own_causes_no_warning(shared_site):
-    equal(use_struct(shared_site, "class Event(Base): pass", "Event(7).id", "error"), "7\n")
+def test_a_copied_struct_without_fields_of_its_own_works(shared_site):
+    equal(use_struct(shared_site, "class Event(Base): pass", "Event(7).id"), "7\n")
 
 
-@pytest.mark.needs("module msgspec")
+@pytest.mark.parametrize("use", ["zhit.Executor(1).submit(draw).result()", "zhit.Pool(Dice).call(Dice.draw)"])
 @pytest.mark.parametrize(
-    ("definition", "job"),
+    ("dice", "code", "text"),
     [
-        pytest.param("class Event(Base): cache: int = 0", "Event(7).id", id="an inherited field"),
-        pytest.param(
-            "class Event(msgspec.Struct, tag=True, rename={'type': 'kind'}): type: str", "7 + isinstance(1, Event)", id="a mention"
-        ),
+        ("random.Random()", 1, "every copy of the random generator dice would draw the same numbers"),
+        ("types.SimpleNamespace(random=random.Random().random)", 0, "[copied-random-generator]"),
+        ("random.SystemRandom()", 0, ""),
     ],
 )
-def test_a_job_that_needs_no_lost_field_of_a_struct_still_works(shared_site, definition, job):
-    equal(use_struct(shared_site, definition, job, "ignore:copied-struct"), "7\n")
+def test_a_global_generator_is_refused_and_a_hidden_one_warns(site: Site, use: str, dice: str, code: int, text: str) -> None:
+    source = f"import random, types, zhit\ndice = {dice}\ndef draw(_=None): return dice.random()\nclass Dice: draw = draw\n{use}"
+    site.run(sys.executable, "-c", source, code=code)
+    assert text in site.log("run") and bool(text) == bool(site.log("run")), site.log("run")
+
+
+def test_a_generator_that_stays_in_its_module_is_not_refused(shared_site: Site) -> None:
+    shared_site.write("games.py", "import random\ndice = random.Random()\ndef job(): return lambda: dice.random() < 1")
+    equal(shared_site.run(sys.executable, "-c", "import games, zhit; print(zhit.Executor(1).submit(games.job()).result())"), "True\n")
 
 
 def test_a_copied_class_does_not_replace_a_builtin_in_the_imported_script(shared_site):

@@ -6,6 +6,8 @@ import gc
 import io
 import weakref
 import zipfile
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import zhit
@@ -68,19 +70,21 @@ class Writer:
         with file:
             file.write(b"x")
 
+    def use_kept(self, *steps):
+        file = self.kept.pop()
+        for name, *args in steps:
+            getattr(file, name)(*args)
+
     def close(self):
         for file in self.kept:
             file.write(b"end")
 
 
 @contextlib.contextmanager
-def warnings(*texts):
+def silence() -> Iterator[None]:
     with contextlib.redirect_stderr(io.StringIO()) as stderr:
         yield
-    lines = stderr.getvalue().splitlines()
-    equal(
-        [line.startswith("zhit: warning: ") and text in line for line, text in zip(lines, texts)] + lines[len(texts) :], [True] * len(texts)
-    )
+    equal(stderr.getvalue(), "")
 
 
 def outcome(call, name, make, data):
@@ -128,7 +132,7 @@ def upload():
 @pytest.mark.parametrize("name", ["append", "patch", "cut", "fail"])
 @with_children_too
 def test_a_changed_file_is_copied_back(pool, way, name):
-    with warnings(), pool.open() as writer:
+    with silence(), pool.open() as writer:
         call = {
             "page": lambda name, *args: getattr(writer, name)(*args),
             "call": pool.call,
@@ -140,64 +144,90 @@ def test_a_changed_file_is_copied_back(pool, way, name):
 
 
 def test_a_file_that_is_passed_twice_is_one_file(pool):
-    with warnings(), pool.open() as writer:
+    with silence(), pool.open() as writer:
         writer.nested({"files": [file := io.BytesIO()]}, again=file)
         equal(file.getvalue(), b"ab")
 
 
 def test_reading_does_not_move_the_position(pool):
-    with warnings(), pool.open() as writer:
+    with silence(), pool.open() as writer:
         equal([writer.read(file := io.BytesIO(b"input")), file.tell()], [b"input", 0])
 
 
 def test_garbage_does_not_count_as_a_kept_file(pool, request):
     request.addfinalizer(gc.enable)
     gc.disable()  # So the cycle of `litter` outlives its call.
-    with warnings(), pool.open() as writer:
+    with silence(), pool.open() as writer:
         for _ in range(2):
             writer.litter(file := io.BytesIO())
             equal(file.getvalue(), b"x")
 
 
 def test_the_constructor_changes_a_file(pool):
-    with warnings(), pool.open(file := io.BytesIO(), b"first"):
+    with silence(), pool.open(file := io.BytesIO(), b"first"):
         equal(file.getvalue(), b"first")
 
 
 @with_children_too
 def test_the_end_of_a_job_changes_a_file(pool):
-    with warnings():
+    with silence():
         pool.call(Writer.keep, file := io.BytesIO())  # A job ends with `close`.
         equal(file.getvalue(), b"end")
 
 
-def test_a_kept_or_closed_file_causes_one_warning(pool):
-    with warnings("keeps a copy of the BytesIO of keep()", "has closed its copy"), pool.open() as writer:
-        for _ in range(2):
-            writer.keep(io.BytesIO())
-            writer.shut(io.BytesIO())
+def test_an_empty_file_that_the_server_closes_is_closed(pool: Any) -> None:
+    with silence():
+        pool.call(Writer.shut, file := io.BytesIO())
+    assert file.closed
 
 
-def test_a_file_that_the_constructor_keeps_causes_one_warning(archives):
-    with warnings("BytesIO of open() in the pool of zipfile:ZipFile"):
-        for _ in range(2):
-            with archives.open(io.BytesIO(), "w") as archive:
-                archive.writestr("a", "b")
+@pytest.mark.parametrize(
+    ("kind", "content", "steps"),
+    [
+        (io.BytesIO, b"", [("write", b"late")]),
+        (io.BytesIO, b"same size", [("write", b"S")]),
+        (io.BytesIO, b"", [("write", b"late"), ("close",)]),
+        (io.StringIO, "", [("write", "late")]),
+        (io.StringIO, "old", [("truncate", 1)]),
+    ],
+)
+def test_the_call_that_changes_a_kept_file_raises(pool: Any, kind: type, content: object, steps: list[Any]) -> None:
+    with silence(), pool.open() as writer:
+        writer.keep(kind(content))
+        with raises(TypeError, "cannot copy back the file of keep()"):
+            writer.use_kept(*steps)
+        equal(writer.read(kind(content)), content)
 
 
-def test_a_kept_upload_causes_a_warning_only_if_the_server_changes_it(archives, upload):
-    with warnings(), archives.open(upload) as archive:
+@pytest.mark.parametrize("file", [io.BytesIO(b"upload"), io.StringIO("upload")], ids=["bytes", "text"])
+def test_a_kept_upload_may_be_read_and_closed(pool: Any, file: io.IOBase) -> None:
+    with silence(), pool.open() as writer:
+        writer.keep(file)
+        writer.use_kept(("read",), ("close",))
+        writer.keep(io.BytesIO())
+        writer.use_kept()
+
+
+def test_an_archive_can_be_read_but_not_written_after_its_call(archives: Any, upload: io.BytesIO) -> None:
+    with silence(), archives.open(upload) as archive:
         equal(archive.read("a"), b"b")
-    with warnings("has changed its copy of the BytesIO of open()"), archives.open(upload, "a") as archive:
-        archive.writestr("c", "d")
+    for file, mode in (upload, "a"), (io.BytesIO(), "w"):
+        with raises(TypeError, "the file of open() in the pool of zipfile:ZipFile"), archives.open(file, mode) as archive:
+            archive.writestr("c", "d")
 
 
 @with_children_too
 def test_an_upload_is_watched_until_close_but_not_kept_alive(pool, upload):
-    with warnings("has changed its copy of the BytesIO of keep()"), pool.open() as writer:
+    with raises(TypeError, "the file of keep()"), pool.open() as writer:
         writer.keep(upload)  # `close` writes.
         writer.note(upload)
         equal(writer.has_noted(), False)
+
+
+def test_a_change_during_close_does_not_hide_the_error_of_the_block(pool: Any) -> None:
+    with raises(KeyError), pool.open() as writer:
+        writer.keep(io.BytesIO())
+        raise KeyError
 
 
 @pytest.mark.modes("in_process", "python39", "python314")

@@ -304,7 +304,7 @@ def test_the_next_listener_gets_the_whole_request(family, call):
 
 
 def tries_again(address, cause, text):
-    """A listener refuses a job in this way, and its second attempt in another. Only release 0.4.0 sends no cause."""
+    """A listener refuses a job in this way, and its second attempt in another."""
     refusals = [(cause, text), (b"other", "second")]
 
     def refuse():
@@ -336,8 +336,6 @@ def tries_again(address, cause, text):
         (b"starting", "any text", True),
         (b"other", "the broker's queue is full", False),
         (b"of a later release", "the broker's queue is full", False),
-        (None, "no slot of pool a became free within --wait: 2 of 2 are leased", True),
-        (None, "no slot of pool a could serve within --wait: 0 of 2 are leased, and 2 cannot serve yet", True),
         (None, "no worker serves pool a on this host", False),
     ],
 )

@@ -1,21 +1,23 @@
 """Waiting jobs share a Hit, `map` takes chunks, and no job gets lost or runs on the wrong object."""
 
 import asyncio
-import contextlib
 import gc
 import importlib
 import io
+import itertools
 import logging
 import math
 import sys
 import threading
 import weakref
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import zhit
 from pools import host
-from support import PATIENCE, equal, eventually, raises
+from support import PATIENCE, Site, equal, eventually, raises
 from zhit._caller import jobs
 
 both = pytest.mark.modes("program", "children")
@@ -217,9 +219,53 @@ def test_close_finishes_unread_maps(pool):
     kept = pool.map("echo", range(100), chunksize=3)
     pool.map("echo", range(10**12)).close()
     pool.map("echo", iter(range(100)))
-    with contextlib.redirect_stderr(io.StringIO()) as stderr:
+    with raises(RuntimeError, "only its first 8 items"):
         pool.close()
-    equal((len(events()), list(kept), stderr.getvalue().count("only its first 8 items")), (100, list(range(100)), 1))
+    equal((len(events()), list(kept)), (100, list(range(100))))
+    pool.close()
+
+
+@both
+def test_only_a_block_that_ends_normally_raises_for_an_unread_map(pool: Any) -> None:
+    def cases() -> Iterator[tuple[Any, Callable[[Any], object]]]:
+        yield pool, lambda pool: pool.map("echo", itertools.count())
+        yield zhit.Executor(1), lambda executor: executor.map(abs, itertools.count(), buffersize=2)
+
+    for owner, leave_unread in cases():
+        with raises(RuntimeError, "results were never read"), owner:
+            leave_unread(owner)
+    for owner, leave_unread in cases():
+        with raises(KeyError), owner:
+            leave_unread(owner)
+            raise KeyError
+    pool.close()
+
+
+class Failing(list[int]):
+    def __iter__(self) -> Iterator[int]:
+        yield from super().__iter__()
+        raise ValueError
+
+
+@pytest.mark.parametrize("good", [3, 30], ids=["at once", "later"])
+def test_close_raises_if_the_input_of_an_unread_map_fails(pool: Any, good: int) -> None:
+    pool.map("echo", Failing(range(good)))
+    with raises(RuntimeError, "cannot run the remaining items of map(echo): ValueError"):
+        pool.close()
+
+
+def test_close_raises_if_no_server_can_finish_an_unread_map(engine: Any) -> None:
+    pool = zhit.Pool("engine:Engine", address="nowhere.sock", slots=1)
+    pool.map("echo", range(10**9))
+    with raises(RuntimeError, "no server works"):
+        pool.close()
+
+
+@both
+def test_an_unfinished_map_fails_the_exit(shared_site: Site, engine: Any) -> None:
+    source = "import engine, zhit; zhit.Pool(engine.Engine).map('echo', iter(int, None))"
+    shared_site.run(sys.executable, "-c", source, code=1, env={"ZHIT_WARNINGS": "ignore:map-unread"})
+    assert "zhit: cannot finish map(echo): " in shared_site.log("run"), shared_site.log("run")
 
 
 @both

@@ -138,39 +138,9 @@ def test_a_value_of_the_standard_library_needs_no_import_without_pickle(site):
         equal(user(f"repr(call(pool, 'run', {code!r}))"), text)
 
 
-@pytest.mark.modes("program", "children", "gevent", "python39", "python314")
-def test_a_folder_that_enters_the_path_later_hides_no_standard_module(site):
-    for name in "ast", "inspect", "random", "pathlib", "queue":
-        site.write(f"app/{name}.py", "raise SystemExit(f'{__file__} was imported')")
-    site.write("app/tool.py", "import tempfile\nclass Tool:\n    def run(self): return 1")
-    source = """
-import sys, zhit
-print(zhit.Pool("app/tool.py:Tool", processes=1).call("run"))
-"""
-    equal(run(site, source), "1\n")
-    source = """
-import sys
-from zhit import Executor
-sys.path.insert(0, "app")
-if __name__ == "__main__":
-    with Executor(1) as executor:
-        print(executor.submit(lambda: 2).result())
-"""
-    equal(run(site, source), "2\n")
-
-
-@pytest.mark.modes("program", "python39", "python314")
-def test_a_later_folder_does_not_break_gzip_or_dataclasses(site):
-    for name in "compression", "token", "tokenize":
-        site.write(f"app/{name}.py", "raise SystemExit(f'{__file__} was imported')")
-    source = "import zhit, sys; sys.path.insert(0, 'app'); import dataclasses, gzip"
-    site.run(sys.executable, "-S", "-c", source, env={"PYTHONPATH": str(ROOT / "python")})
-
-
-def test_a_plain_import_hides_no_module_of_the_user_and_survives_a_new_directory(site):
+def test_a_plain_import_hides_no_module_of_the_user(site):
     site.write("vendor/hmac.py", "NAME = 'vendored'")
-    site.write("work/random.py", "raise SystemExit('the random.py of the user was imported')")
-    source = "import zhit, os, sys; sys.path.insert(0, 'vendor'); import hmac; os.chdir('work'); import tempfile; print(hmac.NAME)"
+    source = "import zhit, sys; sys.path.insert(0, 'vendor'); import hmac; print(hmac.NAME)"
     equal(site.run(sys.executable, "-S", "-c", source, env={"PYTHONPATH": str(ROOT / "python")}), "vendored\n")
 
 
@@ -351,7 +321,3 @@ def test_an_edit_of_a_module_from_the_last_batch_is_noticed(site):
     new = User(site, "'package.part:Part'", log="later", env=env)()
     assert isinstance(new, int) and new != old
     eventually("the log names the file", lambda: "part.py has changed" in site.log("later"))
-
-
-def test_urllib_has_its_module_parse_after_the_import_of_zhit(site):
-    equal(site.run(sys.executable, "-c", "import zhit, urllib; print(urllib.parse.quote('a b'))"), "a%20b\n")

@@ -10,6 +10,7 @@ import queue
 import random
 import sys
 import threading
+from typing import Any
 
 import pytest
 import zhit
@@ -379,12 +380,11 @@ def test_a_queue_listener_reads_a_record_while_the_call_ends(lib, page):
     equal(lines, [(None, "got Box(size=1)")])
 
 
-def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):
+def test_a_filter_that_needs_an_object_loses_the_message_but_fails_no_call(lib, page, capsys):
     lines = lib.Lines(logger := lib.prepare("objects", [])).lines
     logger.addFilter(lambda record: not record.args or record.args[0].size)
     page.run("logging.getLogger('objects.part').warning('got %s', Box(SECRET))")
-    equal(lines, ["WARNING got Box(size='hunter2')"])
-    assert "received only the text of a record" in capsys.readouterr().err
+    equal((lines, capsys.readouterr().err), ([f"WARNING {log_arguments._FAILED}"], ""))
     logger.filters.clear()
 
 
@@ -398,6 +398,29 @@ def log(lib):
 
 def warn(page, arguments):
     page.run(f"import pathlib; logging.getLogger('plain.part').warning({arguments})")
+
+
+@pytest.mark.parametrize(
+    ("code", "cause"),
+    [
+        ("record.args[0].size", "raised an exception"),
+        ("record.args = ('***', '***')", "do not fit"),
+        ("record.msg, record.args = record.msg % ('***', '***'), ()", "do not fit"),
+        ("record.msg = record.msg.upper(); record.args = masked(record.args)", "had been edited"),
+    ],
+)
+def test_a_record_that_a_filter_cannot_handle_keeps_all_but_its_message(lib: Any, page: Any, log: Any, code: str, cause: str) -> None:
+    def hide(record: logging.LogRecord) -> bool:
+        if record.args:
+            exec(code, {"record": record, "masked": lib.masked})  # noqa: S102
+        return True
+
+    log.addHandler(handler := logging.handlers.BufferingHandler(9))
+    log.addFilter(hide)
+    warn(page, "'got %s', Box(SECRET)")
+    [record] = handler.buffer
+    equal((record.name, record.levelname, record.pathname, record.lineno), ("plain.part", "WARNING", "<string>", 1))
+    assert cause in record.getMessage() and "in setup" in record.getMessage() and lib.SECRET not in repr(vars(record)).lower()
 
 
 def test_a_filter_hides_a_secret_in_the_formatted_message(lib, page, log):
@@ -457,7 +480,7 @@ def test_a_filter_of_a_later_handler_repeats_no_line(page, log):
         handler.emit = lambda record, name=name: lines.append(f"{name}: {record.getMessage()}")
     log.handlers[1].addFilter(lambda record: not record.args or record.args[0].suffix)
     warn(page, "'read %s', pathlib.PurePosixPath('a.pdf')")
-    equal(lines, [f"{name}: read a.pdf" for name in "abc"])
+    equal(lines, ["a: read a.pdf", f"b: {log_arguments._FAILED}", f"c: {log_arguments._FAILED}"])
 
 
 def test_a_handler_that_raises_runs_once(page, log):

@@ -15,6 +15,7 @@ import sys
 import threading
 from fractions import Fraction
 from types import GeneratorType
+from typing import Any
 
 import pytest
 import zhit
@@ -221,9 +222,11 @@ def judge(kind, shelf, end=None):
             got = outcome(shelf, code, proxy, operand)
         where = f"{kind}: {source} with {name} and {other!r}: expected {expected!r}, got {got!r}"
         if source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":
-            equal(got, state("!=" in source))  # Without the server, proxies compare identities.
-            has_warned = any(f"cannot use __eq__ of {each!r}" in printed.getvalue() for each in (proxy, operand))
-            assert other is None or got == expected or has_warned, where
+            if isinstance(got, TypeError):
+                defines_eq = any(isinstance(each, Remote) and type(each).__eq__ is not Remote.__eq__ for each in (proxy, operand))
+                assert other is not None and defines_eq and "cannot use __eq__" in str(got), where
+            else:
+                assert got == (state("!=" in source) if other is None else expected), where
             assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
         elif isinstance(got, Exception):
             is_advised = kind != "pickle" and any(advice in str(got) for advice in ADVICE)
@@ -396,7 +399,7 @@ def test_an_application_lists_its_open_pages():
                 check_list(first, second)
             check_list(first, second)
             asyncio.run(check_list_with_asyncio(versions))
-    equal(printed.getvalue().count("with another Hit's instance"), 1)
+    equal(printed.getvalue(), "")
 
 
 def interrupt_at(step):
@@ -439,3 +442,11 @@ def test_an_attribute_that_can_be_called_has_its_own_truth(shelf):
     for items in [], [1]:
         shelf.hook = Edges(items)
         equal((bool(shelf.hook), shelf.hook()), (bool(items), items))
+
+
+def test_the_truth_of_such_an_attribute_is_refused_after_the_block(pools: dict[str, Any]) -> None:
+    with pools["pickle"].open() as shelf:
+        shelf.hook = Edges()
+        hook = shelf.hook
+    with raises(TypeError, "cannot test hook"):
+        bool(hook)

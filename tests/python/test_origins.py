@@ -1,11 +1,11 @@
-"""Servers find a class in a module that the caller's path does not lead to, and in a script. None of this needs cloudpickle."""
+"""Servers find a class in a module that the caller's path does not lead to, and in a script. Only a script without a guard is copied."""
 
 import subprocess
 import sys
 import zipapp
 
 import pytest
-from support import equal
+from support import Site, equal
 
 APP = """
 import dataclasses, threading, zhit
@@ -68,60 +68,36 @@ def show():
         print(tax.of(100))
 """
 LATER = "RATE = 7\nRATES['extra'] = 1\ndef rounded(tax): return 0\nsum = 0\nclass Tax: pass\n"
-BATCH = """
-import csv, gzip, logging, os, pathlib, shutil, sqlite3, tempfile, zhit
-from os import remove
-
-shutil.rmtree("out", ignore_errors=True)
-os.makedirs("out")
-if os.path.exists("appended"):
-    remove("appended")
-logging.basicConfig(filename="out/log", filemode="w", format="%(message)s")
-table = open("out/table", "w")
-writer = csv.writer(table, lineterminator=" ")
-writer.writerow(["head"])
-with open("appended", "a") as file:
-    file.write("head ")
-pathlib.Path("out/text").write_text("head ")
-packed = gzip.open("out/packed", "wt")
-notes = open("out/notes", "ab", buffering=0)
-with tempfile.TemporaryDirectory(dir=".", prefix="scratch") as scratch:
-    for text in "1", "2":
-        pathlib.Path(scratch, "factor").write_text(text)
-    FACTOR = int(pathlib.Path(scratch, "factor").read_text())
-pathlib.Path("rows.db").unlink(missing_ok=True)
-db = sqlite3.connect("rows.db", isolation_level=None)
-db.execute("create table if not exists rows (n)")
-db.execute("insert into rows values ('head')")
-
-class Converter:
-    def run(self, n):
-        notes.write(b"%d " % n)
-        logging.warning(n)
-        return n * FACTOR if n != 1 else os._exit(1)
-
-with zhit.Pool(Converter, wait=60) as pool:
-    for n in range(3):
-        try:
-            with pool.open() as converter:
-                result = converter.run(n)
-        except zhit.Lost:
-            result = "lost"
-        writer.writerow([result]), table.flush(), packed.write(f"{result} ")
-        db.execute("insert into rows values (?)", [result])
-        for name in "appended", "out/text":
-            with open(name, "a") as file:
-                file.write(f"{result} ")
-packed.close()
-print("head", gzip.open("out/packed", "rt").read().strip())
-print(*[row[0] for row in db.execute("select n from rows")])
+PAYS = """
+import zhit
+with open("ledger", "a") as ledger:
+    print("paid", file=ledger)
+class Receipts:
+    def render(self): return "receipt"
+def render(): return "receipt"
+"""
+USES = {
+    "call": "print(zhit.Pool(Receipts, processes=2).call(Receipts.render))",
+    "block": "with zhit.Pool(Receipts) as pool: print(pool.call(Receipts.render))",
+    "submit": "future = zhit.Pool(Receipts).submit(Receipts.render)\nfuture.exception()\nprint(future.result())",
+    "lines": "str(\n    print(zhit.Pool(Receipts).call(Receipts.render))\n)",
+    "outside the guard": "if __name__ == '__main__': pass\nprint(zhit.Pool(Receipts).call(Receipts.render))",
+    "executor": "print(zhit.ProcessPoolExecutor(2).submit(render).result())",
+}
+SETS = """import config, zhit
+def configure(*_): config.DATABASE = "test"
+class Orders:
+    def database(self): return config.DATABASE
+pool, executor = zhit.Pool(Orders), zhit.ProcessPoolExecutor(1)
 """
 GUARD = "if __name__ == '__main__':\n    show()\n    show()\n"
-REMOVES = "import os, sqlite3\nos.remove('old.db')\nsqlite3.connect('old.db').execute('create table t (n)')\n"
-RESULTS = ["head", "0", "lost", "4"]
 
 
-@pytest.fixture(autouse=True)
+both = pytest.mark.modes("program", "children")
+needs_no_copy = pytest.mark.usefixtures("without_cloudpickle")
+
+
+@pytest.fixture
 def without_cloudpickle(site):
     site.env["PYTHONPATH"] += f":{site.write('without/cloudpickle.py', 'raise ImportError').parent}"
 
@@ -130,13 +106,7 @@ def run(site, name, source, *arguments):
     return site.run(sys.executable, site.write(name, source), *arguments).split()
 
 
-def warnings(site, source, printed):
-    equal(run(site, "warns.py", source), printed)
-    lines = [line for line in site.log("run").splitlines() if line.startswith("zhit: warning:")]
-    assert all("warns.py" in line and "__main__" in line and "a module" in line for line in lines), lines
-    return lines
-
-
+@needs_no_copy
 def test_a_module_of_the_callers_former_path_is_found_without_a_warning(site):
     site.write("project/tasks.py", "import neighbour\n" + APP + "by_name = zhit.Pool('late:Engine')")
     site.write("project/neighbour.py", "")
@@ -145,6 +115,7 @@ def test_a_module_of_the_callers_former_path_is_found_without_a_warning(site):
     assert "zhit: warning:" not in site.log("run")
 
 
+@needs_no_copy
 @pytest.mark.parametrize(
     ("name", "path"), [("uwsgi_file_app", "web/app.wsgi"), ("tests.test_a", "v1.0/test_a.py"), ("probe", "web/probe.py")]
 )
@@ -154,8 +125,9 @@ def test_a_module_that_was_loaded_by_its_path_is_found(site, name, path):
     equal(run(site, "by_path.py", BY_PATH, name, path), ["True"])
 
 
+@needs_no_copy
 def test_a_class_in_a_zipapp_is_found(site):
-    site.write("zipped/__main__.py", APP + "page()")
+    site.write("zipped/__main__.py", APP + "if __name__ == '__main__': page()")
     zipapp.create_archive(site.folder / "zipped", site.folder / "app.pyz")
     equal(site.run(sys.executable, "app.pyz"), "True\n")
 
@@ -183,43 +155,64 @@ def test_an_unusual_guard_sets_its_values(site):
 
 @pytest.mark.parametrize("future", ["", "from __future__ import annotations\n"], ids=["plain", "future"])
 def test_a_later_string_does_not_replace_the_docstring(site, future):
-    equal(run(site, "doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\nshow()"), ["3"])
+    equal(run(site, "doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\n{GUARD}"), ["3", "3"])
 
 
+@needs_no_copy
 @pytest.mark.parametrize("start", ["", "pool.start()\n"], ids=["plain", "started"])
-def test_a_guarded_script_gets_no_warning(site, start):
-    equal(warnings(site, TAX + start + GUARD, ["19", "19"]), [])
+def test_servers_run_a_guarded_script(site: Site, start: str) -> None:
+    equal((run(site, "tax.py", TAX + start + GUARD), site.log("run")), (["19", "19"], ""))
 
 
-def test_a_guarded_script_has_the_values_of_the_callers_line(site):
-    equal(run(site, "tax.py", TAX + "if __name__ == '__main__':\n    show()\n" + LATER), ["19"])
+def test_a_script_without_a_guard_has_the_values_of_the_callers_line(site: Site) -> None:
+    equal((run(site, "tax.py", TAX + "show()\nshow()\n" + LATER), site.log("run")), (["19", "19"], ""))
 
 
-def test_a_script_without_a_guard_has_the_values_of_the_callers_line_and_gets_one_warning(site):
-    (line,) = warnings(site, TAX + "show()\nshow()\n" + LATER, ["19", "19"])
-    assert "no main guard" in line, line
+@both
+@pytest.mark.parametrize("use", USES)
+def test_servers_never_run_a_script_that_works_outside_a_guard(site: Site, use: str) -> None:
+    equal(run(site, "pay.py", PAYS + USES[use]), ["receipt"])
+    equal(((site.folder / "ledger").read_text(), site.log("run")), ("paid\n", ""))
 
 
+@both
 @pytest.mark.parametrize(
-    ("source", "number", "pages"),
-    [(TAX + "show()\n" + GUARD, TAX.count("\n") + 1, 3), (REMOVES + TAX + GUARD, 3, 2)],
-    ids=["page", "database"],
+    ("setting", "use"),
+    [
+        ("config.DATABASE = 'test'", "pool.call(Orders.database)"),
+        ("config.DATABASE = 'test'", "executor.submit(Orders().database)"),
+        ("configure()", "pool.start()"),
+        ("done = configure()", "pool.submit(Orders.database)"),
+        ("done = [configure(each) for each in 'a']", "pool.map(Orders.database, [])"),
+    ],
 )
-def test_a_skipped_statement_gets_one_warning(site, source, number, pages):
-    site.write("old.db", "")
-    (line,) = warnings(site, source, ["19"] * pages)
-    assert f"line {number}," in line, line
+def test_a_copy_that_may_miss_a_setting_is_refused(site: Site, setting: str, use: str) -> None:
+    site.write("config.py", "DATABASE = 'live'")
+    site.run(sys.executable, site.write("orders.py", f"{SETS}{setting}\n{use}"), code=1)
+    error = site.log("run").splitlines()[-1]
+    assert error.startswith("RuntimeError: ") and "its line 6; " in error and 'if __name__ == "__main__":' in error, error
 
 
-def test_only_the_class_writes_to_the_scripts_files_after_a_crash(site):
-    equal(run(site, "batch.py", BATCH), 2 * RESULTS)
-    for name in "out/table", "out/text", "appended":
-        equal((name, (site.folder / name).read_text().split()), (name, RESULTS))
-    for name in "out/notes", "out/log":
-        equal((name, (site.folder / name).read_text().split()), (name, ["0", "1", "2"]))
-    equal(list(site.folder.glob("scratch*")), [])
+def test_an_executor_copies_without_that_check(site: Site) -> None:
+    site.write("config.py", "DATABASE = 'live'")
+    equal(run(site, "orders.py", f"{SETS}configure()\nprint(zhit.Executor(1).submit(Orders().database).result())"), ["live"])
 
 
+def test_what_cannot_be_copied_leads_to_the_guard(site: Site) -> None:
+    site.run(sys.executable, site.write("app.py", APP + "page()"), code=1)
+    error = site.log("run").splitlines()[-1]
+    assert "_thread.lock" in error and 'if __name__ == "__main__":' in error, error
+
+
+@pytest.mark.parametrize(("words", "code"), [(["pay.py"], 1), (["-m", "zhit.replay", "--script", "pay.py", "record"], 2)])
+def test_import_script_and_replays_refuse_a_script_without_a_guard(site: Site, words: list[str], code: int) -> None:
+    site.write("pay.py", "import zhit\nzhit.Executor(1, import_script=True)\nprint('ran')")
+    site.write("record", "H" + "\0" * 4)
+    equal(site.run(sys.executable, *words, code=code), "")
+    assert "has no main guard" in site.log("run"), site.log("run")
+
+
+@needs_no_copy
 def test_a_class_without_a_file_asks_for_cloudpickle(site):
     error = site.run(sys.executable, "-c", APP + "page()", code=1, stderr=subprocess.STDOUT).splitlines()[-1]
     assert "Engine" in error and "pip install cloudpickle" in error, error

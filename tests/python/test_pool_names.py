@@ -1,4 +1,4 @@
-"""A process that differs from its servers is warned, or learns why there are two pools. `isolated`, `pool` and `setup_args` settle it."""
+"""A process that differs from its servers learns why there are two pools. With a name, it shares them anyway."""
 
 import json
 import sys
@@ -8,22 +8,9 @@ from pools import User, pool_of
 from support import equal
 from zhit._load import fingerprints
 
-# As in the README, the Pool stands beside its class.
-BESIDE = """
-import zhit
-from probe import Probe
-
-class Beside(Probe):
-    pass
-
-pool = zhit.Pool(Beside)
-"""
-# Like tqdm, it goes through the whole environment.
 LOCKED = """
-import fcntl, os, sys
+import fcntl, os
 from probe import Probe
-
-SETTINGS = dict(os.environ), sys.argv[1:]
 
 class Locked(Probe):
     @classmethod
@@ -46,30 +33,13 @@ def of(pool):
         return type(error).__name__, traceback.format_exc()
 """
 FAILURE = "__import__('failure').of(pool)"
-IMPORTS = {"KMP_DUPLICATE_LIB_OK": "True", "QT_QPA_FONTDIR": "/env/cv2/qt/fonts"}
 NAMED = "'locked:Free', pool='my-models'"
 
 
 @pytest.fixture(autouse=True)
 def modules(site):
-    for name, text in ("beside.py", BESIDE), ("locked.py", LOCKED), ("failure.py", TRACEBACK):
+    for name, text in ("locked.py", LOCKED), ("failure.py", TRACEBACK):
         site.write(name, text)
-
-
-def warnings(site, log):
-    return [line for line in site.log(log).splitlines() if line.startswith("zhit: warning:")]
-
-
-def test_only_the_process_that_differs_is_warned_once_and_without_the_values(site):
-    first = pool_of(site, "'beside:Beside'", log="first")
-    equal(pool_of(site, "'beside:Beside'", log="equal", words=["--port=1"], SSH_TTY="1", RQ_JOB_ID="7", **IMPORTS), first)
-    other = User(site, "'beside:Beside'", log="other", env={"SSH_HOST": "secret", "TERMINAL_ID": "secret"})
-    equal(other(), first)
-    equal(other("call(zhit.Pool('beside:Beside'))"), first)
-    [warning] = warnings(site, "other")
-    assert all(part in warning for part in ("SSH_HOST, TERMINAL_ID;", "isolated=True", "pool=")) and "secret" not in warning, warning
-    equal(warnings(site, "first") + warnings(site, "equal"), [])
-    assert pool_of(site, "'beside:Beside'", PYTHONPATH=site.env["PYTHONPATH"] + ":more") != first
 
 
 def test_however_the_second_pool_fails_the_error_has_the_reason(site):
@@ -97,7 +67,7 @@ def test_with_a_name_variables_arguments_and_the_directory_do_not_count(site):
 def test_with_a_name_settings_tests_and_edits_still_count(site):
     first = pool_of(site, NAMED)
     others = ["'locked:Free'", "'locked:Free', pool='more'", NAMED + ", timeout=5", NAMED + ", isolated=True"]
-    assert len({first, *(pool_of(site, other) for other in others)}) == 5
+    assert len({first, *(pool_of(site, other, ANY=str(number)) for number, other in enumerate(others))}) == 5
     source = f"import unittest, zhit\nclass Test(unittest.TestCase):\n  def test(self): print(zhit.Pool({NAMED}).call('pool'))"
     site.write("test_named.py", source)
     assert int(site.run(sys.executable, "-m", "unittest", "test_named")) != first

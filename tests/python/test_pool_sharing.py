@@ -8,15 +8,14 @@ import zipapp
 
 import pytest
 from pools import User, pool_of, wait_for_end
-from support import ROOT, equal, eventually
+from support import ROOT, Site, equal, eventually
 from zhit._keeper import folders, loop, peers
 
 READER = """
-import importlib.util, os, subprocess, sys, tempfile, urllib.request
+import importlib.util, os, tempfile
 from probe import Probe
 
-MODEL, IS_DRY, PROGRAM = os.environ.get("MODEL"), "--dry" in sys.argv, sys.argv[0]
-os.environ.get("TERM"), urllib.request.getproxies()
+MODEL = os.environ.get("MODEL")
 with tempfile.TemporaryDirectory() as folder:
     with open(f"{folder}/generated.py", "w") as file:
         file.write("pass")
@@ -28,7 +27,7 @@ class Reader(Probe):
 """
 READS = "'reader:Reader'"
 SAME = {"MODEL": "german", "LISTEN_PORT": "8080"}
-ISOLATED = "'probe:Probe', isolated=True"
+ISOLATED = "'probe:Probe', pool='name', isolated=True"
 WATCHES = "'probe:Probe', watch=['rates.json', 'templates']"
 TEMPLATE = """call(pool, 'run', 'open("template").read()')"""
 
@@ -38,28 +37,42 @@ def modules(site):
     site.write("reader.py", READER)
 
 
-def test_only_the_variables_and_arguments_that_servers_read_count(site):
+def test_the_variables_of_process_managers_do_not_count(site: Site) -> None:
     user = User(site, READS, env={**SAME, "LISTEN_FDS": "7"})
     first = user()
     equal(user("""call(pool, 'run', 'os.environ["LISTEN_PORT"], os.environ["LISTEN_FDS"]')"""), ("8080", "1"))
-    equal(pool_of(site, READS, **SAME, TERM="other", COLOUR="red", words=["report"], log="late"), first)
-    french = pool_of(site, READS, MODEL="french", LISTEN_PORT="8080", log="french")
-    assert len({first, french, pool_of(site, READS, **SAME, words=["--dry"]), pool_of(site, READS, **SAME, OMP_NUM_THREADS="1")}) == 4
-    equal(pool_of(site, READS, MODEL="french", log="french"), french)
-    eventually("the log has the reason", lambda: "differ in MODEL" in site.log("french"))
-    assert site.log("french").count("another pool") == 1 and "german" not in site.log("french")
+    managed = {"SUPERVISOR_PROCESS_NAME": "web_01", "INVOCATION_ID": "7", "WERKZEUG_RUN_MAIN": "true", "QT_QPA_FONTDIR": "/cv2/qt/fonts"}
+    equal(pool_of(site, READS, **SAME, **managed), first)
 
 
-def test_a_variable_that_is_read_later_gives_a_warning_and_counts_from_then_on(site):
-    user = User(site, READS, env=SAME)
-    first = user()
-    equal(pool_of(site, READS, **SAME, COLOUR="red", log="late"), first)
-    user("""call(pool, 'run', 'os.getenv("COLOUR")')""")
-    eventually("the log has a warning", lambda: "differ in COLOUR; pass isolated=True" in site.log("user"))
-    assert pool_of(site, READS, **SAME, COLOUR="blue") != first
+def test_the_log_names_the_variable_that_differs_but_not_its_value(site: Site) -> None:
+    first = pool_of(site, READS, MODEL="german")
+    french = pool_of(site, READS, MODEL="french", log="french")
+    assert first != french == pool_of(site, READS, MODEL="french", log="french")
+    eventually("the log has the reason", lambda: "differ in MODEL; " in site.log("french"))
+    log = site.log("french")
+    assert log.count("another pool") == 1 and "a name that no other deployment uses" in log and "german" not in log, log
 
 
-def test_processes_that_start_together_learn_during_the_start_that_they_differ(site):
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ("os.environ.update(DATABASE='staging')", "the environments differ in DATABASE"),
+        ("os.environ.update(TERM='other')", "the environments differ in TERM"),
+        ("sys.argv.append('--dry')", "the command lines differ"),
+        ("sys.argv.__setitem__(0, 'other.py')", "the command lines differ"),
+        ("sys.path.insert(0, 'staging')", "sys.path differs"),
+        ("sys.warnoptions.append('ignore')", "the interpreter's options differ"),
+    ],
+)
+def test_a_difference_at_the_first_use_counts_even_if_no_server_has_read_it(site: Site, change: str, reason: str) -> None:
+    first, other = pool_of(site, "'probe:Probe'"), User(site, log="other")
+    other(change)
+    assert isinstance(second := other(), int) and second != first, second
+    eventually("the log has the reason", lambda: reason in site.log("other"))
+
+
+def test_processes_that_start_together_share_only_with_their_equals(site):
     users = [User(site, READS, env={"MODEL": model}) for model in "abab"]
     for user in users:
         user.send("""call(pool, 'run', 'os.getppid(), __import__("reader").MODEL')""")
@@ -81,21 +94,10 @@ def test_a_socket_appears_only_when_its_keeper_listens(site, monkeypatch):
         assert peers.is_listening(path)
 
 
-def test_a_server_that_copies_the_environment_depends_on_all_of_it(site):
-    site.write(
-        "settings.py", "import os\nfrom probe import Probe\nALL = {k.lower(): v for k, v in os.environ.items()}\nclass All(Probe): pass"
-    )
-    assert pool_of(site, "'settings:All'") == pool_of(site, "'settings:All'", SHLVL="9") != pool_of(site, "'settings:All'", ANY="1")
-
-
-def test_isolated_pools_and_tests_get_their_own_servers(site):
+def test_isolated_only_ignores_the_name(site: Site) -> None:
     first = pool_of(site, ISOLATED)
-    equal(pool_of(site, ISOLATED, SUPERVISOR_PROCESS_NAME="web2"), first)
-    shared = pool_of(site, "'probe:Probe'")
-    assert len({first, pool_of(site, ISOLATED, ANY="1"), pool_of(site, ISOLATED, words=["a"]), shared}) == 4
-    source = "import unittest, zhit\nclass Test(unittest.TestCase):\n  def test(self):\n    with zhit.Pool('probe:Probe').open() as it: print(it.pool())"
-    site.write("test_probe.py", source)
-    assert int(site.run(sys.executable, "-m", "unittest", "test_probe")) != shared
+    equal([pool_of(site, ISOLATED), pool_of(site, "'probe:Probe'")], [first, first])
+    assert pool_of(site, ISOLATED, ANY="1") != first
 
 
 def test_an_edit_of_a_watched_file_gives_a_new_pool(site):

@@ -34,6 +34,9 @@ class Lib:
         os.path.exists("repaired") or ctypes.string_at(0)
     def divide(self, number, **more):
         return 1 / number
+    def checksum(self):
+        yield from ()
+        return b"of nothing"
     def export(self):
         return b"data"
     def lines(self, file):
@@ -194,9 +197,9 @@ def test_errors_about_files_name_stream_and_into(here, pickle):
             list(lib.lines(zhit.Stream(file)))
 
 
-def test_into_refuses_returned_bytes(here):
+def test_into_refuses_returned_bytes_unless_they_come_from_a_generator(here):
     with zhit.Pool("lib:Lib", in_process=True).open() as lib:
-        lib.rows(zhit.Into(io.BytesIO()))
+        assert lib.checksum(zhit.Into(io.BytesIO())) == b"of nothing"
         with pytest.raises(TypeError, match="export returned its bytes instead of yielding them"):
             lib.export(zhit.Into(io.BytesIO()))
 

@@ -227,8 +227,8 @@ def test_a_warning_of_the_template_is_an_error_in_a_copy(site):
     assert "of the template" in user()
 
 
-def test_sharing_follows_what_the_template_and_the_copies_have_read(site):
-    site.write("lib.py", LIB + "os.environ.get('MODEL')")
+def test_sharing_follows_what_the_template_and_the_copies_have_loaded(site):
+    site.write("lib.py", LIB)
     further, late = site.write("further.py", ""), site.write("late.py", "")
     arguments = "'lib:Lib', preload=['further']"
     pools = [pool_of(site, arguments)]

@@ -1,11 +1,12 @@
 """`zhit.ProcessPoolExecutor` imports the script wherever spawn would, and otherwise copies. test_definitions.py compares their results."""
 
 import inspect
+import multiprocessing
 import sys
 
 import pytest
 import zhit
-from support import equal
+from support import Site, equal, raises
 
 both = pytest.mark.modes("program", "children")
 
@@ -64,10 +65,9 @@ def test_a_package_without_a_guard_does_not_run_again(site):
     equal(outcome(site, "-m", "shop"), ("1", []))
 
 
-def test_a_script_without_a_guard_gets_a_warning(site):
-    site.write("script.py", SCRIPT.format(arguments="") + "main()")
-    equal(outcome(site, "script.py"), ("10", ["no-main-guard"]))
-    assert "or pass import_script=False" in site.log("run")
+def test_a_script_with_a_setting_and_no_guard_is_refused(site: Site) -> None:
+    equal(site.run(sys.executable, site.write("script.py", SCRIPT.format(arguments="") + "main()"), code=1), "")
+    assert "its line 4; " in site.log("run") and "or pass import_script=False" in site.log("run"), site.log("run")
 
 
 def test_the_warning_under_a_profiler_names_no_argument(site):
@@ -92,14 +92,12 @@ def test_the_arguments_decide_whether_it_imports(site, arguments, expected):
     equal(outcome(site, "script.py"), expected)
 
 
-@pytest.mark.parametrize(
-    ("executor", "method", "warnings"),
-    [("ProcessPoolExecutor", "fork", ["fork-ignored"]), ("ProcessPoolExecutor", "spawn", []), ("Executor", "fork", [])],
-)
-def test_a_fork_context_gets_a_warning_that_is_never_an_error(site, executor, method, warnings):
-    job = f"zhit.{executor}(1, multiprocessing.get_context({method!r})).submit(abs, -7)"
-    site.write("script.py", f"import multiprocessing, zhit\nif __name__ == '__main__': print({job}.result())")
-    equal(outcome(site, "script.py", env={"ZHIT_WARNINGS": "error"}), ("7", warnings))
+def test_only_the_drop_in_refuses_a_context_that_forks(here: Site) -> None:
+    with raises(ValueError, "remove mp_context"):
+        zhit.ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
+    for kind, method in (zhit.ProcessPoolExecutor, "spawn"), (zhit.Executor, "fork"):
+        with kind(1, multiprocessing.get_context(method)) as executor:
+            equal(executor.submit(abs, -7).result(), 7)
 
 
 def test_a_sandbox_cannot_read_the_script(site):

@@ -267,7 +267,10 @@ def test_a_result_that_cannot_travel_says_what_to_do(parser):
         parser.run("Plain()")
     with raises(TypeError, "cannot receive the dataclass parsers.Unlisted from a sandbox: add it to zhit.Sandbox(types=[...])"):
         parser.run("[Unlisted(1)]")
-    with raises(ValueError, "more than 8388608 bytes from a sandbox: raise zhit.Sandbox(max_reply=...)"):
+
+
+def test_a_reply_that_is_too_large_says_what_to_do(pool):
+    with raises(ValueError, "more than 8388608 bytes from a sandbox: raise zhit.Sandbox(max_reply=...)"), pool.open() as parser:
         parser.run("bytes(9 << 20)")
 
 
@@ -364,14 +367,14 @@ def test_ctrl_c_reaches_the_server(site):
 def test_only_equal_sandboxes_share_until_an_edit(site):
     site.write("lib/helper.py", "")
     reads, passes = "zhit.Sandbox(read=['lib'])", "zhit.Sandbox(env=['A'])"
-    cases = [("True", "1"), ("zhit.Sandbox()", "2"), ("None", "1"), (reads, "1"), (passes, "1"), (passes, "2")]
+    cases = [("True", "1"), ("zhit.Sandbox()", "1"), ("None", "1"), (reads, "1"), (passes, "1"), (passes, "2")]
     pools = [pool_of(site, f"'probe:Probe', sandbox={sandbox}", A=value) for sandbox, value in cases]
     equal((pools[0] == pools[1], len(set(pools))), (True, 5))
     assert "warning" not in site.log("user"), site.log("user")
     site.write("lib/data.txt", "")
-    equal(pool_of(site, f"'probe:Probe', sandbox={reads}"), pools[3])
+    equal(pool_of(site, f"'probe:Probe', sandbox={reads}", A="1"), pools[3])
     site.write("lib/helper.py", "A = 1")
-    assert pool_of(site, f"'probe:Probe', sandbox={reads}") not in pools
+    assert pool_of(site, f"'probe:Probe', sandbox={reads}", A="1") not in pools
 
 
 @pytest.mark.parametrize("target", ["shop.parts.probe:Probe", "shop/parts/probe.py:Probe"])

@@ -657,7 +657,7 @@ def test_the_keeper_goes_on_whatever_a_server_tells_it(site):
     reports = [{"source": str(site.folder / "probe.py"), "stamp": [0]}, {"read": "=*"}, 7]
     for data in (*map(line, reports), b"[" * 100_000 + b"\n"):
         user(f"pool.call('tell_keeper', {data!r})")
-    for data in b"x", line({"skips": 1}):
+    for data in b"x", line({"own_sigint": True}):
         equal(user(f"pool.call('tell_keeper', {data!r} * 10_000, 1000)"), "disconnected")
-    other = User(site, f"'liar:Liar', sandbox=True, wait={PATIENCE}", env={"OTHER": "1"})
+    other = User(site, f"'liar:Liar', sandbox=True, wait={PATIENCE}")
     equal((type(other("pool.call('pid')")), other(ask_pool)), (int, pid))

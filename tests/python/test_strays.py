@@ -1,4 +1,4 @@
-"""A page gets one warning for each type that arrives as a copy and refers to an object in the server."""
+"""A result that arrives as a copy and refers to an object in the server is refused."""
 
 import collections
 import contextlib
@@ -79,7 +79,7 @@ def fill(book):
     equal(book.rows(), [1])
 
 
-def test_harmless_results_cause_no_warning():
+def test_harmless_results_are_accepted():
     equal(printed(lambda book: book.harmless()), [])
     equal(printed(lambda folder: folder.harmless(), Folder), [])
 
@@ -89,19 +89,19 @@ def test_an_error_names_the_class_that_contains_the_lock():
         printed(lambda book: book.locked())
 
 
-def test_a_handle_causes_no_warning():
+def test_a_handle_is_accepted():
     equal(printed(fill, handles=[f"{__name__}:Sheet"]), [])
 
 
 @pytest.mark.parametrize(
     ("name", "cls", "use"),
     [
-        ("Sheet", Book, lambda book: [book.active, book.active]),
+        ("Sheet", Book, lambda book: book.active),
         ("Cell", Book, lambda book: list(book.cells())),
         ("Tab", Folder, lambda folder: folder.tab()),
     ],
 )
-def test_a_stray_copy_causes_one_warning(name, cls, use):
-    (line,) = printed(use, cls)
-    assert line.startswith(f"zhit: warning: a {name} ") and f"add '{__name__}:{name}' to `handles`" in line, line
-    equal(printed(use, cls), [])
+def test_a_stray_copy_is_refused_each_time(name, cls, use):
+    for _ in range(2):
+        with raises(TypeError, f"add '{__name__}:{name}' to `handles` of the Pool, or return plain data. The method has run"):
+            printed(use, cls)

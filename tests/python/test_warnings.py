@@ -15,8 +15,6 @@ from zhit import _warning
 class Work:
     def pool(self):
         return os.getppid()
-    def shut(self, file):
-        file.close()
     def echo(self, value):
         return value
     def warn(self):
@@ -30,8 +28,13 @@ class Crashes(Work):
 """
 
 START = """
-import asyncio, contextlib, io, multiprocessing, os, threading, zhit
+import asyncio, contextlib, multiprocessing, os, threading, zhit
 from zhit import _warning
+
+class Warns:
+    def __reduce__(self):
+        _warning.warn('of-call', 'a text')
+        return int, ()
 
 @contextlib.contextmanager
 def shown():
@@ -70,13 +73,13 @@ def test_the_manual_lists_each_name_once():
     equal(sorted(re.findall(r"`([a-z0-9-]+)`", section)), sorted(set(names_in_source())))
 
 
-@pytest.mark.parametrize("rules", ["", "ignore:stray-copy", "ignore:of-a-later-release"])
+@pytest.mark.parametrize("rules", ["", "ignore:pool-of-root", "ignore:of-a-later-release"])
 def test_the_name_follows_the_text(site, rules):
     run(site, rules, f"{IGNORED_OPTION}; {IGNORED_OPTION}", code=0)
     equal(site.log("run"), f"{LINE} [ignored-with-address]\n")
 
 
-@pytest.mark.parametrize("rules", ["ignore:ignored-with-address", "ignore:stray-copy, ignore:ignored-with-address ,error,"])
+@pytest.mark.parametrize("rules", ["ignore:ignored-with-address", "ignore:pool-of-root, ignore:ignored-with-address ,error,"])
 def test_an_ignored_warning_is_neither_printed_nor_an_error(site, rules):
     run(site, rules, IGNORED_OPTION, code=0)
     equal(site.log("run"), "")
@@ -108,11 +111,11 @@ def test_one_test_fails_under_pytest(site):
 PAGES = """
 pool = zhit.Pool('work:Work')
 with shown():
-    pool.call('shut', io.BytesIO())
+    pool.call('echo', Warns())
 with shown():
-    pool.submit('shut', io.BytesIO()).result()
+    pool.submit('echo', Warns()).result()
 with shown():
-    asyncio.run(pool.call_async('shut', io.BytesIO()))
+    asyncio.run(pool.call_async('echo', Warns()))
 with shown(), pool.open():
     thread = threading.Thread(target=_warning.warn, args=("of-thread", "a text"))
     thread.start()
@@ -123,7 +126,7 @@ print(pool.call('pool') > 0)
 
 @pytest.mark.modes("program", "children")
 def test_calls_jobs_and_blocks_raise_and_the_pool_goes_on(site):
-    equal(run(site, "error", PAGES, code=1), [*["raised [file-closed]"] * 3, "raised [of-thread]", "True"])
+    equal(run(site, "error", PAGES, code=1), [*["raised [of-call]"] * 3, "raised [of-thread]", "True"])
 
 
 def test_the_shutdown_of_an_executor_raises(site):
@@ -137,11 +140,11 @@ import atexit
 atexit.register(print, "handler")
 pool = zhit.Pool('work:Work')
 print(pool.call('pool'))
-results = pool.map('echo', iter(int, None))
+atexit.register(_warning.warn, 'late', 'a text')
 """
     pool, handler = run(site, "error", source, code=1)
     equal((status(int(pool)), handler), ([], "handler"))
-    assert "add ignore:map-unread" in site.log("run") and "Traceback" not in site.log("run"), site.log("run")
+    assert "add ignore:late" in site.log("run") and "Traceback" not in site.log("run"), site.log("run")
 
 
 def test_a_forked_child_fails_only_for_its_own_warnings(site):
@@ -152,7 +155,7 @@ def use(method, *args):
 
 with contextlib.suppress(RuntimeError):
     {IGNORED_OPTION}
-for args in ('pool',), ('shut', io.BytesIO()):
+for args in ('pool',), ('echo', Warns()):
     child = multiprocessing.get_context('fork').Process(target=use, args=args)
     child.start()
     child.join()
@@ -185,17 +188,7 @@ def test_a_warning_of_the_keeper_follows_the_rules_of_its_user(site):
     equal(site.log("run").count("grace= to zhit.Pool [teardown-interrupted]\n"), 2)
 
 
-def test_processes_with_other_rules_share_a_pool_unless_it_is_isolated(site):
+def test_processes_with_other_rules_share_a_pool(site):
     first = pool_of(site, "'probe:Probe'")
     strict = User(site, log="strict", env={"ZHIT_WARNINGS": "error"})
     equal((strict(), site.log("strict"), site.log("user")), (first, "", ""))
-    isolated = "'probe:Probe', isolated=True"
-    assert pool_of(site, isolated) != pool_of(site, isolated, log="other", ZHIT_WARNINGS="error")
-    assert "it is isolated, and the environments differ in ZHIT_WARNINGS" in site.log("other"), site.log("other")
-
-
-def test_the_warning_of_a_thread_that_joins_a_pool_is_raised_by_the_first_page(site):
-    first = pool_of(site, "'probe:Probe'")
-    strict = User(site, log="strict", env={"ZHIT_WARNINGS": "error", "SSH_HOST": "other"})
-    assert re.fullmatch(r"(?s)RuntimeError: .* differs in SSH_HOST; .*\[environment-differs\]", strict())
-    equal(strict(), first)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
 import sys
 from collections.abc import Callable, Iterator
@@ -58,6 +59,25 @@ def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
         _exit_if_child(error)
         _log(error)
     _exit_if_child()
+
+
+class _Contexts:
+    """Keeps a Hit's context variables, such as its user or its decimal precision, from reaching the thread's next Hit."""
+
+    are_fresh = True  # Only an `Executor` clears this.
+
+    def new_runner(self) -> Callable[..., Any]:
+        """Returns a function like `Context.run`, for a copy of the current context."""
+        if not self.are_fresh:
+            return lambda function, *arguments: function(*arguments)
+        run = contextvars.copy_context().run
+        decimal: Any = sys.modules.get("decimal")
+        if hasattr(decimal, "getcontext") and hasattr(decimal, "setcontext"):  # Its variable holds an object that programs modify in place.
+            run(decimal.setcontext, run(decimal.getcontext).copy())
+        return run
+
+
+_contexts = _Contexts()
 
 
 class _Hit:

@@ -12,7 +12,7 @@ from collections import deque
 from .connection import _Connection
 from .constants import SIGNAL_SECONDS
 from .cycles import _free
-from .hit import _call_and_log, _Hit, _with_resource
+from .hit import _call_and_log, _contexts, _Hit, _with_resource
 from .logs import _log
 from .process import _exit_if_child
 from .serve import _Library
@@ -98,7 +98,7 @@ class _LastingServer(_Server):
         if not is_main:  # Some libraries recognize the main thread by its name.
             current.name = connection.slot
         try:
-            hit.serve(connection)
+            _contexts.new_runner()(hit.serve, connection)
         except BaseException as error:
             if is_main and isinstance(error, (KeyboardInterrupt, SystemExit)):  # A signal handler has raised it.
                 raise

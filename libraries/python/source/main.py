@@ -10,6 +10,7 @@ from __future__ import annotations
 import _socket
 import atexit
 import contextlib
+import contextvars
 import faulthandler
 import functools
 import gc

@@ -90,7 +90,7 @@ def serve(
     - `close(state)` ends the Hit, even if the caller crashed.
 
     With `setup` or `teardown`, each thread is kept and serves one Hit after another. A process with one slot uses the thread that
-    calls `serve`.
+    calls `serve`. Each Hit starts with a copy of the context variables and the decimal context that `setup` left.
 
     - `setup()` runs once on each thread, before its first Hit. If it returns a value, this value is the argument of `open` and `teardown`.
       If it raises an exception, the process exits.
@@ -153,9 +153,7 @@ def _keep_freed_memory() -> None:
 
     Otherwise it returns the memory to the kernel, and the next call takes a page fault for every 4 KiB. Unlike `mallopt`, this still lets
     glibc adapt to larger blocks."""
-    from posix import environ  # A `Pool` tracks reads of `os.environ`, and shares servers only between callers with the same values.
-
-    is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
-    if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:
+    is_tuned = any(name.startswith("MALLOC_") for name in os.environ) or "glibc.malloc" in os.environ.get("GLIBC_TUNABLES", "")
+    if os.environ.get("ZHIT_MEMORY_LIMIT") == "0" and not is_tuned:
         with contextlib.suppress(MemoryError):
             bytes(KEPT_BYTES // 2)

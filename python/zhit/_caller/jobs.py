@@ -17,7 +17,6 @@ import atexit
 import contextlib
 import contextvars
 import os
-import re
 import sys
 import threading
 import time
@@ -25,8 +24,9 @@ import traceback
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError, Future
-from typing import Any
+from typing import Any, Optional
 
+from zhit import _warning
 from zhit._caller import spans, stops
 from zhit._caller.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
 from zhit._caller.forks import PerProcess, daemon
@@ -45,13 +45,10 @@ FORK_SECONDS = 1  # The longest that a fork waits for idle threads to exit.
 LOST_HITS = 3  # The maximum number of retries for a job whose Hit is lost before the job starts.
 CHILD_EXIT_PRIORITY = 20  # Finish jobs before multiprocessing shuts down its queues and managers, and zhit closes its pools.
 
+Finish = Callable[[], Optional[str]]  # Runs the rest of an unread map. Returns the error text if it cannot.
+
 _THREAD = "zhit job"
 _MAY_REPEAT = (6, 124)  # The `Lost` codes that allow a retry: the server exited, or the Hit timed out while idle.
-# A 0.4.0 listener sends no B frame, so the cause has to be parsed from its message.
-_OLD_CAUSES = {
-    "full": re.compile(r"\b[1-9]\d* of \d+.* are leased|no slot became free|queue is full|limit of Hits|--limit"),
-    "starting": re.compile("cannot serve yet"),
-}
 
 
 class _Job:
@@ -94,6 +91,7 @@ class Jobs(PerProcess):
         self.explain: Callable[[BaseException, tuple[Any, ...]], None] | None = None  # Receives each error, and the arguments of its call.
         self.aborted: BaseException | None = None
         self._refusal: Callable[[], BaseException] | None = None
+        self._is_excused = False
         self.outages = 0  # The number of times that a job found no working server.
         super().__init__()
 
@@ -103,7 +101,7 @@ class Jobs(PerProcess):
         self._dropping = 0  # The number of threads that have dequeued jobs to cancel or fail them.
         self._idle = self._finishers = 0  # Counts of threads waiting for a new job, and for all jobs to finish.
         self.unserved: dict[Runner, float] = {}  # The start time of each Hit that is still waiting for its first reply.
-        self._unread: dict[Callable[[], None], None] = {}  # One callback per map that still has items to submit.
+        self._unread: dict[Finish, None] = {}  # One callback per map that still has items to submit.
 
     def _renew_lock(self) -> None:
         if not self._threads:
@@ -215,13 +213,13 @@ class Jobs(PerProcess):
                 stops.stop(link, future, job.options, self.served.is_classless, may_wait=thread is not threading.current_thread())
         return True
 
-    def add_unread(self, finish: Callable[[], None]) -> None:
+    def add_unread(self, finish: Finish) -> None:
         """Registers an unread map. `wait` calls `finish` before it waits for the jobs."""
         with self._own():
             self._unread[finish] = None
             _busy.add(self)
 
-    def remove_unread(self, finish: Callable[[], None]) -> None:
+    def remove_unread(self, finish: Finish) -> None:
         with self._own():
             self._unread.pop(finish, None)
             self._note_idle()
@@ -257,7 +255,8 @@ class Jobs(PerProcess):
             if self.is_in_callback():
                 return
             while finish := self._take_unread():
-                finish()
+                if problem := finish():
+                    _warning.unfinished.setdefault(self, []).append(problem)
             with self._changed:
                 self._finishers += 1
                 try:
@@ -302,10 +301,24 @@ class Jobs(PerProcess):
         finally:
             self.release()
 
+    def raise_unfinished(self) -> None:
+        """Raises if `wait` could not finish a map. If this is never called, the program fails at its exit instead."""
+        if (problems := _warning.unfinished.pop(self, None)) and not self._is_excused:
+            raise RuntimeError("\n".join(problems))
+
+    @contextlib.contextmanager
+    def ending_block(self, has_failed: bool) -> Iterator[None]:
+        """Surrounds the end of a `with` block, whose own exception matters more than an unfinished map."""
+        self._is_excused = has_failed
+        try:
+            yield
+        finally:
+            self._is_excused = False
+
     def release(self) -> None:
         self.place.close()
 
-    def _take_unread(self) -> Callable[[], None] | None:
+    def _take_unread(self) -> Finish | None:
         with self._changed:
             if finish := next(iter(self._unread), None):
                 self.remove_unread(finish)
@@ -407,7 +420,7 @@ class Runner:
                     jobs.explain(error, args)
                 # The error's class proves nothing: a callback, stream or log handler can raise another Hit's `Busy` while the job runs.
                 has_not_run = caller is None or caller.has_not_run
-                cause = _cause_of(error) if has_not_run and isinstance(error, Busy) else None
+                cause = (error._cause or "other") if has_not_run and isinstance(error, Busy) else None
                 if job.is_stopped and (cause or (isinstance(error, Lost) and caller and caller.has_not_run)):
                     raise _stopped() from None
                 if isinstance(error, Lost):
@@ -470,10 +483,6 @@ def free_frames(error: BaseException) -> None:
                 while frame := frame and frame.f_back:
                     frame.clear()
             errors += [other for other in (each.__cause__, each.__context__) if other is not None]
-
-
-def _cause_of(busy: Busy) -> str:
-    return busy._cause or next((cause for cause, pattern in _OLD_CAUSES.items() if pattern.search(busy.reason)), "other")
 
 
 def is_interrupt(error: BaseException | None) -> bool:

@@ -14,15 +14,10 @@ from concurrent.futures import Future
 from typing import Any
 
 from zhit._caller.callers import NO_KEYWORDS
-from zhit._caller.jobs import Jobs
+from zhit._caller.jobs import Finish, Jobs, free_frames
 from zhit._caller.places import Options
-from zhit._warning import warn
 
 AHEAD_PER_SLOT = 8  # The number of jobs per slot that `map` submits ahead, so that one slow job doesn't leave the other slots idle.
-
-
-def is_replaced(submit: object, original: object) -> bool:
-    return getattr(submit, "__func__", None) is not original
 
 
 class _Feed:
@@ -80,35 +75,31 @@ class Results(Iterator[Any]):
         chunksize: int,
         timeout: float | None = None,
         return_exceptions: bool = False,
-        on_job: Callable[[Future[Any], int], None] | None = None,
+        submit: Callable[[list[Any]], Future[list[Any]]] | None = None,
     ) -> None:
-        """`ahead` is the number of jobs to submit in advance, or None for all. `timeout` limits the total wait for results. `on_job`
-        receives each job's future and item count."""
+        """`ahead` is the number of jobs to submit in advance, or None for all. `timeout` limits the total wait for results. `submit`
+        replaces `jobs.submit`: it takes the items of one job, and returns the future of their results."""
 
-        def submit(items: list[Any]) -> Future[Any]:
-            future = jobs.submit(options, name, items[0], NO_KEYWORDS) if len(items) == 1 else jobs.submit(options, name, tuple(items))
-            if on_job:
-                on_job(future, len(items))
-            return future
+        def submit_job(items: list[Any]) -> Future[Any]:
+            return jobs.submit(options, name, items[0], NO_KEYWORDS) if len(items) == 1 else jobs.submit(options, name, tuple(items))
 
         ends_at = None if timeout is None else time.monotonic() + timeout
-        self._jobs, self._feed = jobs, _Feed(submit, iter(items), chunksize)
+        self._jobs, self._feed = jobs, _Feed(submit or submit_job, iter(items), chunksize)
         self._feed.fill(ahead)
         if ahead is None and self._feed.problem:
             raise self._feed.problem
-        self._results = _results(self._feed, ahead, ends_at, return_exceptions)
-        self._finish: Callable[[], None] | None = None
-        if self._feed.items is None:
+        self._results = _results(self._feed, ahead, ends_at, return_exceptions, has_lists=submit is not None)
+        self._finish: Finish | None = None
+        if self._feed.items is None and not self._feed.problem:
             return
-        if has_length:
+        if has_length or self._feed.problem:
             self._finish = functools.partial(_finish, jobs, name, self._feed, weakref.ref(self))
         else:
-            self._finish = functools.partial(
-                warn,
-                "map-unread",
-                f"nobody has read the results of map({name}), and its input has no length, so only its first "
-                f"{len(self._feed.futures) * chunksize} items have run; read the results, or pass a list",
+            problem = (
+                f"cannot finish map({name}): its results were never read, and its input has no length, so only its first "
+                f"{len(self._feed.futures) * chunksize} items have run; read the results, or pass a list"
             )
+            self._finish = lambda: problem
         jobs.add_unread(self._finish)
 
     def __next__(self) -> Any:
@@ -128,12 +119,15 @@ class Results(Iterator[Any]):
         self._feed.cancel()
 
 
-def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_exceptions: bool) -> Generator[Any, None, None]:
+def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_exceptions: bool, has_lists: bool) -> Generator[Any, None, None]:
     try:
         while feed.futures:
             future, count = feed.futures[0]
             error = future.exception(None if ends_at is None else ends_at - time.monotonic())
-            if error is None:
+            errors: dict[int, BaseException]
+            if error is None and has_lists:
+                values, errors = future.result(), {}
+            elif error is None:
                 values, errors = ([future.result()], {}) if count == 1 else future.result()
             else:
                 values, errors = [None] * count, dict.fromkeys(range(count), error)
@@ -148,7 +142,7 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
                     yield from values[:number]
                     raise failure
                 values[number] = failure
-            values = values[::-1]  # Reverse a copy, because `on_job` may have kept the list.
+            values = values[::-1]  # Reverse a copy, because a replaced `submit` may have kept the list.
             while values:
                 yield values.pop()
         if feed.problem:
@@ -157,19 +151,19 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
         feed.cancel()
 
 
-def _finish(jobs: Jobs, name: str, feed: _Feed, reader: weakref.ref[Results]) -> None:
+def _finish(jobs: Jobs, name: str, feed: _Feed, reader: weakref.ref[Results]) -> str | None:
     """Submits the rest of an unread map, with the same number of jobs in flight. Results are kept only while they can be read."""
     running, outages = deque(future for future, _ in feed.futures.copy()), jobs.outages
     while running and feed.items is not None:
         concurrent.futures.wait([running.popleft()])
         if jobs.outages != outages:
-            warn(
-                "map-without-servers", f"cannot run the remaining items of map({name}): no server works; read its results to get the error"
-            )
-            return
+            return f"cannot run the remaining items of map({name}): no server works; read its results to get the error"
         if reader() is None:
             feed.futures.clear()
         if future := feed.submit_next():
             running.append(future)
+    if feed.problem:
+        free_frames(feed.problem)  # They may be all that keeps the reader alive.
     if feed.problem and reader() is None:
-        warn("map-input-failed", f"cannot run the remaining items of map({name}): {feed.problem!r:.200}")
+        return f"cannot run the remaining items of map({name}): {feed.problem!r:.200}"
+    return None

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Generator
 from typing import Any, NoReturn
 
-from zhit._warning import warn_once
 from zhit._wire.classes import find_class, is_method
 from zhit._wire.operations import OPERATIONS
 
@@ -94,15 +93,9 @@ class CallableAttribute(Unknown):
 
     def __bool__(self) -> bool:
         proxy, name = self.args
-        if proxy._caller.can_ask():
-            reply = proxy._caller.ask(proxy._message({"do": "get", "name": name, "truth": True}))
-            if reply["value"] is not None or "callable" not in reply:
-                return bool(reply["value"])
-        warn_once(
-            "member-counts-as-true",
-            f"{name} of {proxy!r} counts as true, because its server is too old or cannot be asked now; test it in a method",
-        )
-        return True
+        if not proxy._caller.can_ask():
+            raise TypeError(f"cannot test {name} of {proxy!r}: its server cannot be asked now; test it inside the block, between calls")
+        return bool(proxy._caller.ask(proxy._message({"do": "get", "name": name, "truth": True}))["value"])
 
     def __eq__(self, other: object) -> bool:
         return False if other is None else self._refuse()

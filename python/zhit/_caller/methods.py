@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from types import FunctionType, MethodType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from zhit._caller import instances
-from zhit._warning import warn_once
 from zhit.client import _importing
 
 
@@ -44,10 +43,6 @@ def job_method_name(method: Any, cls: type | None, target: object) -> str:
         )
     if is_bound and instances.has_state(owner):
         _check_instance(owner, label, cls or target)
-        if isinstance(getattr(kind, "setup", None), MethodType):
-            warn_once(
-                "bound-method", f"{label} runs on a new instance, which may differ from yours after the server's setup; pass {label} itself"
-            )
     return name
 
 

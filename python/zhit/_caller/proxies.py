@@ -70,19 +70,17 @@ def make(caller: Any, number: int | None, name: str, description: Mapping[str, A
     if number is not None and caller.served.is_classless and name.startswith(NATIVE):
         return NativeHandle(caller, number, name)
     defined = (*description.get("special", ()), *description.get("defines", ()))
-    cls = _proxy_class(caller.is_async, caller.served.uses_pickle, "defines" not in description, defined)
+    cls = _proxy_class(caller.is_async, caller.served.uses_pickle, defined)
     return cls(caller, number, name, description.get("id"))
 
 
 @functools.lru_cache(PROXY_CLASSES)
-def _proxy_class(is_async: bool, uses_pickle: bool, is_old_server: bool, defined: tuple[str, ...]) -> type[Proxy]:
+def _proxy_class(is_async: bool, uses_pickle: bool, defined: tuple[str, ...]) -> type[Proxy]:
     reason: str | None
     if is_async:
         members, reason = operators.for_asyncio(defined, uses_pickle), operators.WITH_ASYNCIO
     elif not uses_pickle:
         members, reason = operators.for_json(defined), operators.WITHOUT_PICKLE
-    elif is_old_server:
-        members, reason = operators.for_old_server(defined), operators.WITH_OLD_SERVER
     else:
         members, reason = operators.for_blocking(defined), None
     base = AsyncProxy if is_async else Proxy

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from typing import Any
 
 from zhit._caller import cores
-from zhit._warning import warn_once
 from zhit.client import Duration, _milliseconds
 
 NO_LIMIT = "365days"  # Stands in for math.inf. This is the longest duration that zhit accepts.
@@ -18,7 +17,7 @@ NO_LIMIT = "365days"  # Stands in for math.inf. This is the longest duration tha
 _SIZES = {
     "ns nsec nanos": 1e-9,
     "us µs usec": 1e-6,
-    "ms msec millis millisecond milliseconds": 1e-3,
+    "ms msec millis": 1e-3,
     "s sec secs second seconds": 1,
     "m min mins minute minutes": 60,
     "h hr hrs hour hours": 3600,
@@ -28,8 +27,6 @@ _SIZES = {
     "y yr yrs year years": 31_557_600,
 }
 _UNITS = {unit: size for units, size in _SIZES.items() for unit in units.split()}
-# Needed by: programs written for 0.6.0, which matched units by prefix and so accepted "msecs" or "mn".
-_STARTS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "mil": 1e-3, "mic": 0, "mo": 0, **{unit: _UNITS[unit] for unit in "smhdw"}}
 
 
 def limit(duration: Duration | None) -> Duration | None:
@@ -44,18 +41,12 @@ def seconds(name: str, duration: Duration) -> float:
     sizes = [_size_of(unit) for _, unit in parts]
     if not all(sizes) or not re.fullmatch(r"0|(\d+\.?\d* ?[a-zA-Zµ]+ ?)+", duration):
         raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms', '5s' or '2m'")
-    total = sum(float(number) * size for (number, _), size in zip(parts, sizes))
-    if any(unit.lower() not in _UNITS for _, unit in parts):
-        warn_once(
-            "duration-unit", f"{name}={duration!r} counts as {total:g} s, but the program zhit refuses its unit; write ms, s, m, h or d"
-        )
-    return total
+    return sum(float(number) * size for (number, _), size in zip(parts, sizes))
 
 
 def _size_of(unit: str) -> float:
     """Returns the unit's length in seconds, or 0 if it is invalid. "M" is rejected because it could mean minutes or months."""
-    by_start = next((size for start, size in _STARTS.items() if unit.startswith(start)), 0)
-    return 0 if unit == "M" else _UNITS.get(unit.lower(), by_start)
+    return 0 if unit == "M" else _UNITS.get(unit.lower(), 0)
 
 
 def sizes(processes: cores.Size | None, slots: cores.Size | None, minimum: int | None) -> tuple[int | None, int | None, int | None]:

@@ -67,6 +67,10 @@ class Group:
     def children(self) -> list[Child]:
         return list(filter(None, self.threads.copy().values()))
 
+    def has_hits(self) -> bool:
+        with self._changed:
+            return bool(self._waiting) or any(child.has_open_hit() for child in self.children())
+
     def enqueue(self, lease: Lease) -> None:
         with self._changed:
             self._waiting.append(lease)

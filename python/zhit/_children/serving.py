@@ -131,21 +131,23 @@ def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: byt
 
 def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
     server.thread.connection = connection
+    run = server._contexts.new_runner()
     try:
         for kind, payload in frames:
             if kind == QUIT:
                 return
             if kind in (BEGIN, END):
-                hit.end()
+                run(hit.end)
+                run = server._contexts.new_runner()
                 connection.label = payload.decode()
                 # Retire only after a request, because `setup` may retire every server.
                 connection.send(RETIRED if connection.request and hosting.has_retired() else READY)
             elif kind in b"DE":
                 connection.begin_request()
-                _answer(connection, hit, kind, payload, frames)
+                run(_answer, connection, hit, kind, payload, frames)
                 connection.is_answering = False
                 connection.flush()
     finally:
         connection.is_answering = False
         server._exit_if_child(sys.exc_info()[1])
-        hit.end()
+        run(hit.end)

@@ -1,7 +1,7 @@
 """The messages between a keeper, its users and its servers. Each is one line of JSON, whose first key identifies its kind.
 
-A keeper or user may keep running across a package upgrade, so never rename or remove a key, and make readers tolerate the absence of a new
-one. Only type checkers import this module."""
+A keeper or user may keep running across a package upgrade, so keep each key that the previous release needs, and make readers
+tolerate the absence of a new one. Only type checkers import this module."""
 
 from __future__ import annotations
 
@@ -13,21 +13,18 @@ Stamp = Optional[list[int]]  # Changes whenever the file is edited. None if the 
 # How a user describes the servers it needs
 
 
-class ScriptLine(TypedDict):
-    """The line of a script that started the pool."""
+class ScriptFile(TypedDict):
+    """The script that the servers run."""
 
     path: str
     module: str | None  # The module name given to `python -m`.
-    line: int
-    text: str
-    is_hosted: bool
 
 
 class _Source(TypedDict, total=False):
     """If neither key is present, the server imports the class."""
 
     copy: str  # A pickle of the class, in base64.
-    script: ScriptLine
+    script: ScriptFile
 
 
 class _Preloads(TypedDict, total=False):
@@ -41,7 +38,7 @@ class Recipe(_Source, _Preloads):
 
     name: str
     identity: str | None
-    is_script: bool
+    is_script: bool  # Needed by: 0.17.0, whose keeper compares the command lines of scripts.
     path: list[str]
     files: dict[str, str]  # Keyed by module name.
 
@@ -108,7 +105,7 @@ class Plan(_Later, Settings, _Named):
     flags: list[str]  # Flags for `zhit serve`.
     watch: list[str]
     is_isolated: bool
-    at_first: Settings  # The settings at the time of the `Pool()` call.
+    at_first: Settings  # Needed by: 0.17.0, whose keeper compares it for an isolated pool.
     directory: str
     directory_id: list[int] | None
     path: list[str]  # `sys.path`.
@@ -212,16 +209,8 @@ class Serves(_Signals):
     timeout: float
 
 
-class _Skipped(TypedDict, total=False):
-    skipped: int | None  # The first line of the script that a server skipped.
-
-
-class _Warned(_Skipped, total=False):
-    warning: str | None  # A warning for the user to print.
-
-
 @final
-class Serving(_Warned):
+class Serving(TypedDict):
     serves: Serves
     ready: bool  # Whether all servers are up.
 
@@ -259,7 +248,7 @@ class Blocked(TypedDict):
     blocked: str
 
 
-class _Noted(_Skipped, total=False):
+class _Noted(TypedDict, total=False):
     home: str | None  # The host's runtime directory. zhit 0.5.0 does not report it.
     reason: str  # Shown by `zhit ping`.
 
@@ -307,16 +296,9 @@ class ToServer(_Follows, _Advises):
 
 
 @final
-class Loaded(_Skipped):
+class Loaded(TypedDict):
     source: str  # The path of a file.
     stamp: Stamp
-
-
-@final
-class Skips(TypedDict):
-    """Sent by a sandboxed server instead of `Loaded`."""
-
-    skips: int  # The first line of the script that the server skipped.
 
 
 @final
@@ -324,11 +306,6 @@ class Works(TypedDict):
     """Sent by a sandboxed server before it reads its first request."""
 
     works: Literal[True]
-
-
-@final
-class Read(TypedDict):
-    read: str  # An environment variable, or one of sharing.py's names for other settings.
 
 
 @final
@@ -352,4 +329,4 @@ class OwnSigint(TypedDict):
     own_sigint: Literal[True]
 
 
-FromServer = Union[Teardown, OwnSigint, Loaded, Skips, Works, Read, Unable]
+FromServer = Union[Teardown, OwnSigint, Loaded, Works, Unable]

@@ -86,8 +86,6 @@ class SandboxedServer(Server):
     def _checked(self, line: Any) -> FromServer | None:
         if line in ({"teardown": "begins"}, {"teardown": "ends"}):
             return {"teardown": line["teardown"]}
-        if self._is_starting and "skips" in line:
-            return {"skips": int(line["skips"])}
         if self._is_starting and "own_sigint" in line:
             return {"own_sigint": True}
         was_starting, self._is_starting = self._is_starting, False

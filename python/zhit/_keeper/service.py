@@ -66,7 +66,9 @@ class Service:
             os.unlink(os.path.join(folder, "notices"))
         self.notices.bind(os.path.join(folder, "notices"))
         self.notices.setblocking(False)
-        flags = ["--kept", "--broadcast-to-server", *self._flags_of(plan, output), "--listen", self.address]
+        flags = ["--kept", "--broadcast-to-server", *plan["flags"], "--listen", self.address]
+        if any(flag.startswith("--record-") for flag in plan["flags"]):
+            flags.append(f"--replay-with={plan['replay']}")
         keeper_socket = os.path.join(folder, SERVER_SOCKET)
         if "sandbox" in plan:
             flags, keeper_socket = [*flags, *plan["sandbox"]["flags"], f"--keeper-socket={keeper_socket}"], INHERITED
@@ -87,20 +89,6 @@ class Service:
                 if (name := flag.partition("=")[0]) in _LATER_FLAGS and name.encode() not in self._run("serve", "--help"):
                     raise OSError(f"cannot use {_LATER_FLAGS[name]}: {self._program} is too old to enforce it; upgrade it")
 
-    def _flags_of(self, plan: Plan, output: Output) -> list[str]:
-        others = [flag for flag in plan["flags"] if not flag.startswith("--record-")]
-        if others == plan["flags"]:
-            return others
-        replay = f"--replay-with={plan['replay']}"
-        with contextlib.suppress(subprocess.TimeoutExpired):  # On a timeout, let the start reveal whether zhit knows the flag.
-            if not self._run("serve", replay, "--help"):
-                output.warn(
-                    "record-failed-unsupported",
-                    f"cannot use record_failed: {self._program} is too old, and would record the key of the pool; upgrade it",
-                )
-                return others
-        return [*plan["flags"], replay]
-
     def remove_sockets(self, home: str) -> None:
         """Removes the sockets that a killed listener leaves behind; the broker removes the worker's. Call this after the process exits."""
         for suffix in "", ".back":
@@ -110,12 +98,10 @@ class Service:
                     os.unlink(path)
 
     def _copy(self, pipe: IO[bytes], output: Output) -> None:
-        old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only zhit 0.4.0 logs this under a keeper.
         with pipe:
             for text in read_lines(pipe.fileno()):
-                if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
-                    self._last_lines.extend(lines)
-                    output.write(b"".join(lines))
+                self._last_lines.extend(text.splitlines(keepends=True))
+                output.write(text)
 
     def stop(self) -> None:
         if self.process.stdin:

@@ -180,6 +180,9 @@ def _pickler_class() -> Any:
         def for_trial(self) -> Any:
             return Pickler(self._root, copies.Extras.NONE, self._sender, [])
 
+        def copies_globals(self, function: FunctionType) -> bool:
+            return not _Module(function.__globals__).is_importable()
+
         def has_symbol(self, symbol: Any) -> bool:
             # Needed by: programs written for 0.13.0 whose servers stop running the script before it defines the type variable.
             return bool(super().has_symbol(symbol)) if type(symbol) is TypeVar else self._sender.has_symbol(symbol)

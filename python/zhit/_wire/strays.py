@@ -18,13 +18,13 @@ _SHARED = (type, FunctionType, ModuleType)  # These are referenced rather than c
 Stays = Callable[[object], bool]  # Returns whether an object stays in the server instead of being copied.
 
 
-def find(result: object, targets: Container[int], stays: Stays, known: Container[str] = ()) -> list[str]:
-    """Returns the class names of the copies that refer to an object whose id is in `targets`, skipping the `known` classes."""
+def find(result: object, targets: Container[int], stays: Stays) -> list[str]:
+    """Returns the class names of the copies that refer to an object whose id is in `targets`."""
     names: list[str] = []
     seen: set[int] = set()  # Objects from which no target is reachable.
     for copy in _outermost(result, stays):
         name = name_of(type(copy))
-        if id(copy) not in targets and name not in known and name not in names and _reaches(copy, targets, stays, seen):
+        if id(copy) not in targets and name not in names and _reaches(copy, targets, stays, seen):
             names.append(name)
             seen.clear()
     return names

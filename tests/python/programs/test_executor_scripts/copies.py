@@ -1,7 +1,6 @@
-"""Copied classes keep their slots, and only the script's own random generator is copied."""
+"""Copied classes keep their slots, and the hidden generators of random and numpy are not copied."""
 
 import dataclasses
-import random
 import typing
 from random import randint
 from random import random as draw
@@ -9,7 +8,7 @@ from random import random as draw
 import zhit
 from numpy.random import rand
 
-OWN, DATA = random.Random(1), {"a": 1}
+DATA = {"a": 1}
 look_up = DATA.get
 
 
@@ -37,12 +36,8 @@ def draws():
     return randint(0, 1 << 60), draw(), rand()
 
 
-def own():
-    return OWN.random()
-
-
 with zhit.Executor(1) as executor:
     run = lambda *job: executor.submit(*job).result()
     assert not set(run(draws)) & set(draws()) and run(draw) != run(draw)
-    assert (run(own), run(lambda: look_up("a"))) == (own(), 1)
+    assert run(lambda: look_up("a")) == 1
     assert (run(Box, 7), run(Point).sum(), run(Point.sum, Point())) == (Box(7), 3, 3)

@@ -9,7 +9,7 @@ route = sys.argv[1]
 pool = zhit.Pool("lib:Lib", **{"own": {}, "address": {"address": "page.sock"}, "here": {"in_process": True}}[route])
 if route != "here":
     pool.call("leak")
-    equal([pool.call("parent"), pool.call("kept"), "opentelemetry" in sys.modules], [None, "stays", False])
+    equal([pool.call("parent"), pool.call("kept"), "opentelemetry" in sys.modules], [None, None, False])
 
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider, export
