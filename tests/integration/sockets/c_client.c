@@ -36,5 +36,6 @@ int main(int count, char **words) {
     if (count == 3) return alternate(words[1]);
     if (count == 2) return share(words[1]);
     zhit_options options = {.size = sizeof options, .label = words[2], .wait = words[3]};
-    return zhit_connect_with(words[1], &options) ? 0 : errno;
+    ZHIT_AUTO_CLOSE zhit_client *client = zhit_connect_with(words[1], &options);
+    return client ? 0 : errno;
 }

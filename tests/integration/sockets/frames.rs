@@ -150,6 +150,12 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let mut types = play(&mut connect(&site.path()), shown);
     types.extend(play(&mut connect(&site.path()), STOP));
 
+    let mut client = connect(&site.path());
+    client.write_all(b"H\0\0\0\x0aannounce=1").expect("a listener");
+    assert_eq!(read(&mut client, 5), b"G\0\0\0\0");
+    types.insert('G');
+    drop(client);
+
     // This listener has no `--pool`, so a client must name its pool.
     let any_pool = listen(&site.host, "any", &[]);
     let mut client = connect(&site.host.room().join("any"));
