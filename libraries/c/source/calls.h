@@ -1,4 +1,4 @@
-/* Reports method and error names from zhit_methods.h to the worker, for reports, logs and metrics. */
+/* Reports method and error names from zhit_methods.h to the worker, for reports, logs, metrics and trials. */
 
 /** Sends the name in a frame if there is no shared memory. It is not buffered, because the method may crash. */
 static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
@@ -32,11 +32,17 @@ static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const cha
     zhit_send_name_(hit, 'M', name);
 }
 
-/** Reports the name of the error that the method raised. */
-static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
-    if (hit->has_method) {
-        hit->has_raised = 1;
-        zhit_share_raised_(hit, name);
-        zhit_send_name_(hit, 'R', name);
+/** Reports an empty name if the request has reached no method, so that it does not pass a trial. */
+static inline void zhit_name_other_request_(zhit_hit *hit) {
+    if (!hit->has_method) {
+        zhit_share_name_(hit, "");
+        zhit_send_name_(hit, 'M', "");
     }
+}
+
+/** Reports the name of the error with which the request has ended. */
+static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
+    hit->has_raised = 1;
+    zhit_share_raised_(hit, name);
+    zhit_send_name_(hit, 'R', name);
 }

@@ -38,7 +38,7 @@ static inline void zhit_find_calls_(zhit_hit *hit) {
     }
 }
 
-static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
+static inline void zhit_share_name_(zhit_hit *hit, const char *name) {
     if (!hit->calls) {
         return;
     }
@@ -48,7 +48,14 @@ static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t ro
     zhit_share_text_(hit->calls->last[place].method, ZHIT_METHOD_SIZE_ / 8, name);
     ZHIT_STORE_(&hit->calls->last[place].raised[0], (uint64_t)0);
     ZHIT_STORE_(&hit->calls->last[place].stamp, stamp);
-    ZHIT_STORE_(&hit->calls->running, stamp);
+}
+
+static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
+    if (!hit->calls) {
+        return;
+    }
+    zhit_share_name_(hit, name);
+    ZHIT_STORE_(&hit->calls->running, hit->first_stamp + hit->request);
     hit->method_row = zhit_min_(row, ZHIT_COUNTED_ - 1);
     if (hit->slot && ZHIT_LOAD_(&hit->totals->rows[hit->method_row].calls) == 0) {
         zhit_share_text_(hit->totals->names[hit->method_row], ZHIT_METHOD_SIZE_ / 8,

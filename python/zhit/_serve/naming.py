@@ -1,4 +1,4 @@
-"""Tells the worker which method each request calls and which exception it raises, for reports, logs and metrics.
+"""Tells the worker which method each request calls and which exception it raises, for reports, logs, metrics and trials.
 
 The names go into shared memory, whose layout is defined in src/worker/process/calls.rs. A manually started server sends frames
 instead."""
@@ -16,7 +16,8 @@ from zhit.server import thread
 
 METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
 
-_WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s2x"), struct.Struct(f"{ERROR_BYTES}sx")
+_WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s3x"), struct.Struct(f"{ERROR_BYTES}sx")
+_AUXILIARY = b"\0\1"  # Stands in place of the exception's name, where it reads as an empty text.
 
 # The layout in 64-bit words, with the names that calls.rs uses.
 _METHOD_WORDS = 16
@@ -56,29 +57,48 @@ class Namer:
     def begin(self, method: str) -> None:
         """Records that the current request is calling `method`. The call lasts until the reply is sent."""
 
+    def begin_auxiliary(self, name: str = "") -> None:
+        """Like `begin`, for a request that lists, opens, closes or looks up, and so cannot pass a trial. `name` is for the logs."""
+        if name:
+            self.begin(name)
+
     def raised(self, error: BaseException) -> None:
-        """Records the exception's class name, but only if `begin` was called for this request."""
+        """Records the class name of the exception with which the request ends, even if it has reached no method."""
 
 
 class _InMemory(Namer):
-    __slots__ = ("_calls_at", "_first", "_memory", "_running_at")
+    __slots__ = ("_calls_at", "_first", "_memory", "_running_at", "_stamp")
 
     def __init__(self, memory: mmap.mmap, slot_at: int) -> None:
         self._memory = memory
         self._running_at = slot_at + _RUNNING * _WORD.size
         self._calls_at = slot_at + _LAST * _WORD.size
         self._first: int = _WORD.unpack_from(memory, slot_at + _FIRST * _WORD.size)[0]
+        self._stamp = 0  # Of the last request that was reported.
 
     def begin(self, method: str) -> None:
         if connection := thread.connection:
-            stamp = self._first + connection.request
+            stamp = self._stamp = self._first + connection.request
             _CALL.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES, stamp, method.encode("utf-8", "replace"))
             _WORD.pack_into(self._memory, self._running_at, stamp)
 
+    def begin_auxiliary(self, name: str = "") -> None:
+        if name or not self._has_begun():
+            self.begin(name)
+        self._write_error(_AUXILIARY)
+
     def raised(self, error: BaseException) -> None:
+        if not self._has_begun():
+            self.begin("")
+        self._write_error(type(error).__name__.encode())
+
+    def _has_begun(self) -> bool:
+        return thread.connection is not None and self._stamp == self._first + thread.connection.request
+
+    def _write_error(self, name: bytes) -> None:
         stamp = _WORD.unpack_from(self._memory, self._running_at)[0]  # After a hang, the slot may already be serving another Hit.
         if thread.connection and stamp == self._first + thread.connection.request:
-            _RAISED.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES + _RAISED_AT, type(error).__name__.encode())
+            _RAISED.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES + _RAISED_AT, name)
 
 
 class _InFrames(Namer):
@@ -93,8 +113,14 @@ class _InFrames(Namer):
             connection.write(server.frame(b"M", method.encode("utf-8", "replace")[:METHOD_BYTES]))
             connection.flush()  # Send the name now, in case the method crashes.
 
+    def begin_auxiliary(self, name: str = "") -> None:
+        if name and (connection := thread.connection) and connection.request != self._request:
+            connection.write(server.frame(b"M", b""))
+        self.begin(name)
+
     def raised(self, error: BaseException) -> None:
-        if thread.connection and thread.connection.request == self._request:
+        self.begin("")  # Does nothing if the request has a name.
+        if thread.connection:
             thread.connection.write(server.frame(b"R", type(error).__name__.encode()[:ERROR_BYTES]))
 
 
