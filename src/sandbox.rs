@@ -101,7 +101,13 @@ pub enum Role<'a> {
     Template,
     /// The server is a copy. It may read its template's directory, and uses the paths that the template resolved.
     CopyOf(&'a Home),
+    /// The server runs this program of an older release, and uses the paths that the release had.
+    Kept(&'a Path, &'a PinnedPaths),
 }
+
+/// The targets that the allowed paths had at some time. A link to the current release may have been switched since.
+#[derive(Debug)]
+pub struct PinnedPaths(Arc<Resolved>);
 
 impl Sandbox {
     /// Prepares the sandbox of this handler, and warns of probable mistakes. `runtime`: the runtime directory.
@@ -185,7 +191,16 @@ impl Sandbox {
             Role::Alone => None,
             Role::Template => Some(Grant::Write.for_path(home.path.parent()?)),
             Role::CopyOf(template) => Some(Grant::Read.for_path(&template.path)),
+            Role::Kept(program, _) => Some(Grant::Read.for_path(program)),
         })
+    }
+
+    /// Resolves the allowed paths now, for servers that start later.
+    ///
+    /// # Errors
+    /// If the working directory is unknown.
+    pub fn pin_paths(&self) -> io::Result<PinnedPaths> {
+        self.resolve().map(PinnedPaths)
     }
 
     /// `further` receives the new private directory, and may return one more path to grant.
@@ -299,6 +314,7 @@ impl Sandbox {
                 home.resolved.clone_from(&template.resolved);
                 home.program.clone_from(&template.program);
             }
+            Role::Kept(_, paths) => home.resolved = Some(Arc::clone(&paths.0)),
         }
         let resolved = home.resolved.as_deref();
         let mut links = self.relative_links(resolved.map_or(start_dir(), |resolved| &resolved.dir));
@@ -390,7 +406,7 @@ pub struct Home {
     path: PathBuf,
     base: Weak<TemporaryBase>,
     program: OnceLock<Option<PathBuf>>,
-    /// Set for a template and its copies.
+    /// Set for a template, its copies and a kept program.
     resolved: Option<Arc<Resolved>>,
     fd: Option<RawFd>,
 }

@@ -12,6 +12,7 @@
 //! | `proof` | when one of these Hits passes the trial |
 //! | `verdict` | whether a version is refused, and what messages say about it |
 //! | `templates` | when the templates of `--preload` load, fork and end |
+//! | `programs` | when a kept program starts instead of the installed file |
 //! | `demand` | when positions sleep and wake (`--min-processes`) |
 //! | `idle_check` | when to look for positions that may sleep |
 
@@ -20,6 +21,7 @@ mod idle_check;
 #[cfg(test)]
 mod invariants;
 mod position;
+mod programs;
 mod proof;
 mod rollout;
 mod templates;
@@ -33,6 +35,7 @@ use self::demand::DemandState;
 pub use self::demand::Shrinking;
 use self::idle_check::IdleCheck;
 pub use self::position::Position;
+pub use self::programs::KeptVersion;
 pub use self::proof::{HitEvent, Proof};
 use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
 use self::rollout::{Rollout, Version};
@@ -79,8 +82,9 @@ pub enum Event {
     Replied,
     /// A Hit has [shown](Proof) that the server works.
     Succeeded,
-    /// A Hit ended while the server was waiting for its caller to send or read. This event precedes `Released`.
-    HeldUp {
+    /// A Hit says nothing about the server: it ended while the server was waiting for its caller to send or read, or it
+    /// [called no method](Proof::is_skipped). This event precedes `Released`.
+    Skipped {
         /// Whether the Hit has caused a `Replied`.
         has_replied: bool,
     },
@@ -88,6 +92,9 @@ pub enum Event {
     LostRequest,
     /// Like `LostRequest`, but zhit killed the server for using too much memory, which may be the visitor's fault.
     KilledRequest,
+    /// The server has not ended a request that its caller cancelled, and is about to be replaced for that. The request
+    /// may merely be long.
+    IgnoredCancel,
     /// The connection of a Hit is closed.
     Released,
     /// A Hit is over but may still be running in the server. This event precedes `Released`.
@@ -263,12 +270,20 @@ impl Fleet {
             self.pass_trial(now, out);
         }
         if is_tried {
-            self.rollout.on_latest_event(now, event, is_news);
+            self.rollout.on_latest_event(now, id, event, is_news);
         }
         if self.rollout.trial().is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);
         }
         is_news || gives_up
+    }
+
+    /// Records the last error of a Hit that has not passed, such as `KeyError in price`, for [`trouble`](Self::trouble).
+    /// Call this just before [`Released`](Event::Released).
+    pub fn on_hit_error(&mut self, id: ServerId, error: String) {
+        if self.renewed_as(id).is_some() {
+            self.rollout.on_latest_error(error);
+        }
     }
 
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
@@ -368,6 +383,7 @@ impl Fleet {
     /// that starts or ends a process.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.follow_demand(now, out);
+        self.release_sleeping_program();
         self.go_on_renewing(now, out);
         let earlier = out.len();
         self.all_mut().for_each(|position| position.on_tick(now, out));

@@ -237,9 +237,11 @@ pub fn is_one_request(bytes: &[u8]) -> bool {
     matches!(first, Ok(Some(Frame::Body { last: true, .. }))) && rest.is_empty()
 }
 
-/// Whether these bytes are exactly one `M` frame.
-pub fn is_one_method(bytes: &[u8]) -> bool {
-    matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length))
+/// Whether these bytes are exactly one `M` frame, which an empty one may precede.
+pub fn are_methods(bytes: &[u8]) -> bool {
+    let is_one =
+        |bytes: &[u8]| matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length));
+    is_one(bytes) || bytes.strip_prefix(&[METHOD, 0, 0, 0, 0]).is_some_and(is_one)
 }
 
 /// Checks whether `count` bytes form exactly one request. Returns `Less` if they are only the beginning of a request,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, OsStr, OsString, c_char};
 use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -34,6 +35,8 @@ pub(super) struct Image {
     variables: Vec<*const c_char>,
     /// The files that the program's name can refer to, in the order of `PATH`.
     candidates: Vec<CString>,
+    /// The open file to run instead of the candidates.
+    executable: Option<RawFd>,
     /// `LISTEN_PID=…`; the last entry of `variables` may point to it.
     listen_pid: Box<[u8; LISTEN_PID_BYTES]>,
     #[expect(dead_code, reason = "the pointers lead to these texts")]
@@ -82,9 +85,15 @@ impl Image {
             arguments,
             variables,
             candidates: candidates(command.get_program())?,
+            executable: None,
             listen_pid,
             texts,
         })
+    }
+
+    /// Runs this open binary, if there is one, instead of the file that the program's name refers to.
+    pub(super) fn with_executable(self, executable: Option<RawFd>) -> Self {
+        Self { executable, ..self }
     }
 
     /// The bytes that [`run`](Self::run) needs on the stack for a copy of the arguments, if the program is a script
@@ -97,6 +106,20 @@ impl Image {
     pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
+        if let Some(file) = self.executable {
+            // SAFETY: as for execve(2) below. The kernel refuses a number that is not open.
+            unsafe {
+                libc::syscall(
+                    libc::SYS_execveat,
+                    file,
+                    c"".as_ptr(),
+                    arguments,
+                    variables,
+                    libc::AT_EMPTY_PATH,
+                )
+            };
+            return io::Error::last_os_error();
+        }
         // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another system, so try the
         // files first.
         for file in &self.candidates {

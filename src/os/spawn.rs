@@ -76,6 +76,8 @@ pub struct SpawnOptions {
     /// The descriptor number at which the child opens its working directory. This process must reserve the number with
     /// a file that the child does not need.
     pub directory_fd: Option<RawFd>,
+    /// An open binary to run instead of the command's program, which then only provides the first argument.
+    pub executable: Option<RawFd>,
     /// Two words into which the child writes its group and start time before exec, so that its processes can be found
     /// even if this process dies immediately (rule L21).
     pub group_record: Option<MappedWords>,
@@ -95,6 +97,7 @@ impl SpawnOptions {
         Self {
             files,
             directory_fd: None,
+            executable: None,
             group_record: None,
             allows_debuggers: false,
             core_files: None,
@@ -132,6 +135,7 @@ pub fn start_leader(
         None => None,
     };
     let image = Image::new(command, command.get_envs().any(|(name, _)| name == "LISTEN_FDS"))?;
+    let image = image.with_executable(spawn_options.executable);
     let prepare = || {
         let [input, output, errors, control] = &spawn_options.files;
         dup2_stdin(input)?;

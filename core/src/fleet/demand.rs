@@ -12,7 +12,8 @@
 //! or has failed a Hit, none falls asleep either, because any later start would run the new program.
 //!
 //! If the old version has a template, its positions sleep and wake as usual. The server on trial then falls asleep last
-//! and wakes first, so that it gets its Hit even in a quiet pool.
+//! and wakes first, so that it gets its Hit even in a quiet pool. The same holds for a kept program, except that its
+//! servers stay awake once the new version has failed.
 
 use std::time::Duration;
 
@@ -153,7 +154,7 @@ impl Fleet {
         self.wake_minimum(now, out);
         let keeps_old_servers = match self.rollout.trial() {
             Some(trial) if trial.needs_old_servers() => true,
-            Some(trial) => trial.old() == OldVersion::Servers && self.version_status() == VersionStatus::CannotStart,
+            Some(trial) => trial.old().may_be_irreplaceable() && self.version_status() == VersionStatus::CannotStart,
             None => false,
         };
         if !keeps_old_servers {

@@ -54,7 +54,11 @@ impl Fleet {
             return ensure(!is_wanted, "the canary is wanted without a fallback", self);
         };
         let has_template = self.templates.usable(fallback.number).is_some();
-        ensure(has_template, "the fallback has no template", self);
+        ensure(
+            has_template || fallback.has_program,
+            "the fallback has no template or program",
+            self,
+        );
         let is_apart = self.rollout.renewed().iter().all(Option::is_none);
         ensure(is_apart, "a position has left the fallback", self);
     }

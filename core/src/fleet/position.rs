@@ -47,7 +47,7 @@ pub(super) use self::track_record::Obstacle;
 use self::track_record::{Parting, TrackRecord};
 pub(super) use self::version::ScopedTrial;
 use self::wakefulness::Wakefulness;
-use super::trial::{OldVersion, Trial};
+use super::trial::Trial;
 use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
@@ -231,7 +231,7 @@ impl Position {
                 _ => server.has_run = true,
             },
             Event::LostRequest | Event::KilledRequest => {}
-            Event::HeldUp { .. } if is_merely_untested => {
+            Event::Skipped { .. } if is_merely_untested => {
                 if let State::Resting { until } = &mut server.state {
                     *until = now;
                 }
@@ -395,9 +395,7 @@ impl Position {
     /// The state that a server enters once it accepts connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
         let is_doubted = self.record.doubts(id);
-        let has_fallback = self
-            .trial_of(id)
-            .is_some_and(|trial| trial.old() == OldVersion::Template);
+        let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old().is_fallback());
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
             _ if self.current().is_some() || (has_fallback && !self.wakefulness.is_waking()) => State::Resting {

@@ -1,7 +1,8 @@
 //! Decides when one Hit has shown that its server works. Pure.
 //!
-//! Most Hits begin with a request that runs little of the new code, such as a constructor. On trial, a success alone
-//! therefore proves nothing:
+//! If a server has methods, only a method that returns is a success. A Hit that merely lists, opens, closes or releases
+//! [is skipped](Proof::is_skipped). The first method often runs little of the new code, so on trial, a success alone
+//! proves nothing:
 //!
 //! | in a Hit that has had a success | then |
 //! |---|---|
@@ -9,12 +10,14 @@
 //! | the fifth request succeeds | it passes |
 //! | some seconds have passed since the first success | it passes, so that a long Hit cannot hold up a rollout |
 //! | one second has passed, and no old server can take another Hit | it passes, because callers may be waiting beside free slots |
+//! | a request raises an error | the earlier successes no longer count, and that timer stops |
 //! | a deadline passes | that timer stops until the next success, because the server may be hung |
 //! | the server loses a request, hangs or dies | it can no longer pass |
 
 use std::time::Duration;
 
 use crate::protocol::Moment;
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// A Hit passes with this many successes. A batch is a single Hit, and one bad file late in it must not count against
 /// the release.
@@ -34,6 +37,10 @@ const ROOM_CHECK_PAUSE: Duration = Duration::from_millis(100);
 pub enum HitEvent {
     /// This many requests have succeeded.
     Successes(u64),
+    /// A server with methods has answered a request that lists, opens, closes or releases.
+    Auxiliary,
+    /// A server with methods has replied with an error: an exception, an unknown method or an unreadable call.
+    Raised,
     /// A server with `raw` framing has sent output. Such bytes reveal neither errors nor crashes, so any output passes.
     RawOutput,
     /// A request has missed its deadline.
@@ -55,7 +62,18 @@ pub struct Proof {
     pass_after: Duration,
     successes: u64,
     timer: Option<Timer>,
+    seen: Seen,
     is_decided: bool,
+}
+
+/// The most telling event of a Hit so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Seen {
+    #[default]
+    Nothing,
+    Auxiliary,
+    /// A success, an error or a fault.
+    Evidence,
 }
 
 /// Runs from a Hit's first success.
@@ -81,8 +99,22 @@ impl Proof {
         if self.is_decided {
             return false;
         }
+        self.seen = self.seen.max(match event {
+            HitEvent::Successes(0) | HitEvent::End | HitEvent::Tick | HitEvent::BlockingTick => Seen::Nothing,
+            HitEvent::Auxiliary => Seen::Auxiliary,
+            _ => Seen::Evidence,
+        });
         let passes = match event {
-            HitEvent::Successes(0) | HitEvent::Fault => false,
+            HitEvent::Auxiliary if is_planted(Bug::AuxiliaryRequestPasses) => {
+                return self.on(now, HitEvent::Successes(1));
+            }
+            HitEvent::Raised if is_planted(Bug::ErrorKeepsSuccesses) => false,
+            HitEvent::Raised => {
+                self.successes = 0;
+                self.timer = None;
+                false
+            }
+            HitEvent::Successes(0) | HitEvent::Auxiliary | HitEvent::Fault => false,
             HitEvent::Successes(count) => {
                 self.successes = self.successes.saturating_add(count);
                 let timer = self.timer.get_or_insert(Timer {
@@ -102,6 +134,18 @@ impl Proof {
         };
         self.is_decided = passes || event == HitEvent::Fault;
         passes
+    }
+
+    /// Whether the Hit is on trial and may still pass. Otherwise its requests need not be told apart, and each complete
+    /// reply can be reported as a success.
+    pub const fn is_on_trial(&self) -> bool {
+        !self.pass_after.is_zero() && !self.is_decided
+    }
+
+    /// Whether the Hit has had only auxiliary requests. If it ends like this, the fleet must get
+    /// [`Skipped`](super::Event::Skipped).
+    pub fn is_skipped(&self) -> bool {
+        self.seen == Seen::Auxiliary
     }
 
     fn on_tick(&mut self, now: Moment) -> bool {

@@ -12,6 +12,8 @@ pub(super) struct Version {
     pub(super) policy: Policy,
     /// Whether any of its servers has accepted connections.
     pub(super) has_worked: bool,
+    /// Whether the worker keeps its [program](super::programs) open.
+    pub(super) has_program: bool,
 }
 
 /// What happens if the latest version does not start.
@@ -41,6 +43,7 @@ pub(super) struct Rollout {
     renewed: Vec<Option<ServerId>>,
     turn: Option<(usize, ServerId)>,
     trial: Option<Trial>,
+    last_error: Option<String>,
     attempts: StartAttempts,
     is_failing: bool,
 }
@@ -50,7 +53,7 @@ impl Rollout {
         self.latest
     }
 
-    /// The old version, while its template keeps serving during a trial.
+    /// The old version, while its template or its program keeps serving during a trial.
     pub(super) const fn fallback(&self) -> Option<Version> {
         self.fallback
     }
@@ -81,6 +84,11 @@ impl Rollout {
         self.trial
     }
 
+    /// The error with which the latest version has last failed a Hit of its trial.
+    pub(super) fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
+    }
+
     pub(super) const fn attempts(&self) -> StartAttempts {
         self.attempts
     }
@@ -92,7 +100,7 @@ impl Rollout {
     }
 
     /// A reload begins a version. It needs a trial if any server has served before it. `fallback` is the version whose
-    /// template can serve meanwhile.
+    /// template or program can serve meanwhile.
     pub(super) fn on_reload(
         &mut self,
         policy: Policy,
@@ -100,10 +108,10 @@ impl Rollout {
         has_predecessor: bool,
         fallback: Option<Version>,
     ) {
-        let old = if fallback.is_some() {
-            OldVersion::Template
-        } else {
-            OldVersion::Servers
+        let old = match fallback {
+            Some(version) if version.has_program => OldVersion::Program,
+            Some(_) => OldVersion::Template,
+            None => OldVersion::Servers,
         };
         self.fallback = fallback;
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
@@ -125,7 +133,9 @@ impl Rollout {
             number: self.latest.number + 1,
             policy,
             has_worked: false,
+            has_program: false,
         };
+        self.last_error = None;
         self.candidate = None;
         self.renewed = vec![None; positions];
         self.turn = None;
@@ -152,6 +162,23 @@ impl Rollout {
         self.latest.has_worked = true;
     }
 
+    /// The worker has opened the program of the latest version.
+    pub(super) const fn on_program_kept(&mut self) {
+        self.latest.has_program = true;
+    }
+
+    /// The program of the latest version is of no more use, or its pool is asleep.
+    pub(super) const fn on_program_released(&mut self) {
+        self.latest.has_program = false;
+    }
+
+    /// A Hit on the latest version is ending with this error.
+    pub(super) fn on_latest_error(&mut self, error: String) {
+        if self.trial.is_some_and(Trial::is_counting) {
+            self.last_error = Some(error);
+        }
+    }
+
     /// A Hit has begun on a server of the latest version.
     pub(super) fn on_latest_claimed(&mut self, now: Moment) {
         if let Some(trial) = &mut self.trial {
@@ -160,9 +187,9 @@ impl Rollout {
     }
 
     /// Something has happened to a server of the latest version. Only a trial takes note of it.
-    pub(super) fn on_latest_event(&mut self, now: Moment, event: Event, is_news: bool) {
+    pub(super) fn on_latest_event(&mut self, now: Moment, id: ServerId, event: Event, is_news: bool) {
         if let Some(trial) = &mut self.trial {
-            trial.on(now, event, is_news);
+            trial.on(now, id, event, is_news);
         }
     }
 
@@ -180,11 +207,11 @@ impl Rollout {
         }
     }
 
-    /// The fallback's template has broken or exited.
+    /// The fallback's template has broken or exited, or its program is of no more use.
     pub(super) const fn on_fallback_lost(&mut self) {
         self.fallback = None;
         if let Some(trial) = &mut self.trial {
-            trial.on_template_lost();
+            trial.on_fallback_lost();
         }
     }
 
@@ -215,6 +242,7 @@ impl Rollout {
     /// The worker has stopped accepting Hits.
     pub(super) fn on_drain(&mut self) {
         self.fallback = None;
+        self.latest.has_program = false;
         self.renewed.clear();
     }
 
@@ -242,7 +270,7 @@ mod tests {
             );
             let has_one_attempt = self.attempts == StartAttempts::One;
             ensure(!has_one_attempt || self.trial.is_none(), "an edit is on trial", self);
-            let is_tried = self.trial.is_some_and(|trial| trial.old() == OldVersion::Template);
+            let is_tried = self.trial.is_some_and(|trial| trial.old().is_fallback());
             ensure(
                 self.fallback.is_none() || is_tried,
                 "the trial does not know of the fallback",

@@ -2,6 +2,7 @@ mod demand;
 mod jumble;
 mod matrix;
 mod positions;
+mod programs;
 mod proofs;
 mod restarts;
 mod simulator;
@@ -13,6 +14,7 @@ mod world;
 use super::position::STEADY_REPLIES;
 use super::*;
 use crate::protocol::message::Outcome;
+use crate::protocol::mutation::plant;
 
 const GRACE: Duration = Duration::from_secs(10);
 
@@ -35,6 +37,17 @@ const POLICY: Policy = Policy {
 
 pub(super) fn at(milliseconds: u64) -> Moment {
     Moment::from_micros(1_000_000 + milliseconds * 1000)
+}
+
+/// Asserts that `check` passes, and that it fails once this bug is planted.
+fn assert_notices(bug: Bug, check: impl Fn() + std::panic::RefUnwindSafe) {
+    check();
+    if cfg!(debug_assertions) {
+        plant(Some(bug));
+        let is_noticed = std::panic::catch_unwind(&check).is_err();
+        plant(None);
+        assert!(is_noticed, "{bug:?} goes unnoticed");
+    }
 }
 
 /// A fleet, and the actions that it returns.

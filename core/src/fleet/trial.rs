@@ -4,16 +4,17 @@
 //! |---|---|
 //! | a Hit begins | the next one follows after the grace period, even if the server crashes meanwhile |
 //! | a Hit succeeds | the trial is over, and the new version replaces the old one |
-//! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial continues, because the visitor may be at fault |
+//! | a Hit ends without passing, exceeds `--kill-memory`, or is killed after a cancel | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
-//! | a Hit ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |
+//! | a Hit calls no method, or ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |
 //! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
 //! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless
-//! the old template can replace that server.
+//! the old template can replace that server. A kept program is not enough, because its libraries may have changed.
 
-use super::{Event, Policy};
+use super::{Event, Policy, ServerId};
 use crate::protocol::Moment;
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::text::human::count;
 
 /// A version is refused once it has lost this many Hits without serving any.
@@ -28,15 +29,29 @@ const COUNTED_MAX: u32 = 10;
 pub(super) enum OldVersion {
     /// Its template, which can make more servers.
     Template,
+    /// Its [program](super::programs), which can start more servers unless its libraries have changed.
+    Program,
     /// Only the servers that are already running.
     #[default]
     Servers,
     Gone,
 }
 
+impl OldVersion {
+    /// Whether the running servers may be the last ones of their version.
+    pub(super) const fn may_be_irreplaceable(self) -> bool {
+        matches!(self, Self::Program | Self::Servers)
+    }
+
+    /// Whether the version is the fallback, so that all positions keep running it.
+    pub(super) const fn is_fallback(self) -> bool {
+        matches!(self, Self::Template | Self::Program)
+    }
+}
+
 /// What the Hits of a new version have shown, and what is left of the old one.
 ///
-/// `failed` and `lost` only grow, and `old` only goes from a template to servers to nothing, so a refusal lasts until
+/// `failed` and `lost` only grow, and `old` only goes from a fallback to servers to nothing, so a refusal lasts until
 /// the next version. The positions rely on that: while anything is left of the old version, they neither restart a
 /// refused one nor give it Hits, and the `follows_` flags outlive a reload. Otherwise a second broken reload would let
 /// `--max-hits` retire the old servers that the first refusal had saved, and nothing could start them again.
@@ -49,6 +64,8 @@ pub(super) struct Trial {
     replied: u32,
     failed: u32,
     lost: u32,
+    /// The server that has ignored a cancel since the last Hit began. That Hit has failed, so its hang is no loss.
+    excused: Option<ServerId>,
     /// Whether an earlier version was refused, and none has passed its trial since.
     follows_refusal: bool,
     /// Whether this version or an earlier one could not start, and none has passed its trial since.
@@ -107,26 +124,31 @@ impl Trial {
         self.old != OldVersion::Gone && (self.follows_refusal || self.is_refused())
     }
 
-    /// Whether the old servers must be kept: they cannot be restarted, and the new version has failed or an earlier one
+    /// Whether the old servers must be kept: they may be irreplaceable, and the new version has failed or an earlier one
     /// was refused.
     pub(super) fn needs_old_servers(self) -> bool {
-        self.old == OldVersion::Servers && (self.follows_refusal || !self.is_spotless())
+        self.old.may_be_irreplaceable() && (self.follows_refusal || !self.is_spotless())
     }
 
     /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh
     /// process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
-        self.old == OldVersion::Servers
+        self.old.may_be_irreplaceable()
             && (self.has_refusal() || self.follows_failed_start)
             && policy.max_hits > Some(1)
     }
 
-    /// The old version has lost its template.
-    pub(super) const fn on_template_lost(&mut self) {
+    /// Whether the counts in the trouble message still change with each failed Hit.
+    pub(super) fn is_counting(self) -> bool {
+        self.old != OldVersion::Gone || self.failed < COUNTED_MAX
+    }
+
+    /// The old version has lost its template or its program.
+    pub(super) const fn on_fallback_lost(&mut self) {
         self.old = OldVersion::Servers;
     }
 
-    /// The old version has no template, and none of its servers is serving any more.
+    /// The old version is not the fallback, and none of its servers is serving any more.
     pub(super) const fn on_old_servers_gone(&mut self) {
         self.old = OldVersion::Gone;
     }
@@ -140,13 +162,14 @@ impl Trial {
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
         self.next_hit_at = next_hit_at;
         self.open += 1;
+        self.excused = None;
     }
 
     /// Handles an event for a server of the new version. A Hit's events count even if its server has already exited.
-    pub(super) fn on(&mut self, now: Moment, event: Event, is_news: bool) {
+    pub(super) fn on(&mut self, now: Moment, id: ServerId, event: Event, is_news: bool) {
         match event {
             Event::Replied => self.replied += 1,
-            Event::HeldUp { has_replied } => {
+            Event::Skipped { has_replied } => {
                 self.replied = self.replied.saturating_sub(has_replied.into());
                 // A version that has done harm keeps its pace.
                 if self.is_spotless() {
@@ -163,13 +186,19 @@ impl Trial {
                 }
             }
             Event::LostRequest => self.on_lost(),
-            Event::KilledRequest => {
-                self.failed = self.failed.saturating_add(1);
-                self.replied = self.replied.saturating_sub(1);
+            Event::KilledRequest => self.on_failed(),
+            Event::IgnoredCancel if !is_planted(Bug::CancelsRefuse) => {
+                self.excused = Some(id);
+                self.on_failed();
             }
-            Event::Overdue | Event::Hung | Event::StuckHit if is_news => self.on_lost(),
+            Event::Overdue | Event::Hung | Event::StuckHit if is_news && self.excused != Some(id) => self.on_lost(),
             _ => {}
         }
+    }
+
+    const fn on_failed(&mut self) {
+        self.failed = self.failed.saturating_add(1);
+        self.replied = self.replied.saturating_sub(1);
     }
 
     const fn on_lost(&mut self) {

@@ -106,7 +106,9 @@ impl Fleet {
             .fate_of_old_version()
             .map(|fate| format!("; {fate}"))
             .unwrap_or_default();
-        Some(format!("the new server has {harm} and served none, {next}{old}"))
+        let error = self.rollout.last_error();
+        let error = error.map_or_else(String::new, |error| format!("; the last error was {error}"));
+        Some(format!("the new server has {harm} and served none, {next}{old}{error}"))
     }
 
     /// Appends the current consequences to a server's `problem`.
@@ -167,6 +169,10 @@ impl Fleet {
                 .map(|position| self.fate_of_server(position));
         }
         let serves = self.positions.iter().any(Position::runs) || !self.positions.iter().any(Position::is_failing);
+        let keeps_servers = |trial: Trial| trial.suspends_max_hits(self.positions[0].policy());
+        if self.rollout.trial().is_some_and(keeps_servers) {
+            return serves.then(|| self.fate_of_server(&self.positions[0]));
+        }
         serves.then(|| STAYS.to_owned())
     }
 

@@ -2,13 +2,13 @@
 //!
 //! | the new version comes from | it begins in | meanwhile, the old version |
 //! |---|---|---|
-//! | a reload, and the old version has a template | the canary of the first position | is the *fallback*: all positions keep running it |
+//! | a reload, and the old version has a template or a [kept program](super::programs) | the canary of the first position | is the *fallback*: all positions keep running it |
 //! | any other reload, or one with `--stop-first` | the first position | has only its running servers: a start would load the new files |
 //! | an edit ([`Fleet::restart`]) | all positions, without a trial | gets no more Hits |
 //!
 //! When a version passes its trial in the canary, the canary and the first position swap places. In both kinds of
-//! reload, the other positions then follow one by one. If the fallback loses its template, the trial continues as in
-//! the second row.
+//! reload, the other positions then follow one by one. If the fallback loses its template or program, the trial
+//! continues as in the second row.
 
 use super::position::ScopedTrial;
 use super::rollout::{StartAttempts, Version};
@@ -61,7 +61,7 @@ impl Fleet {
         self.canary.leave(now, out);
     }
 
-    /// The version whose template can serve during the trial of a version with this policy.
+    /// The version whose template or program can serve during the trial of a version with this policy.
     fn next_fallback(&self, policy: Policy) -> Option<Version> {
         let is_sound = self
             .rollout
@@ -74,8 +74,8 @@ impl Fleet {
             .or((is_sound && is_in_use).then_some(self.rollout.latest()))?;
         // One sleep policy applies to the whole fleet.
         version.policy.shrinking = policy.shrinking;
-        let has_template = self.templates.usable(version.number).is_some();
-        (has_template && !policy.stops_first).then_some(version)
+        let can_start = version.has_program || self.templates.usable(version.number).is_some();
+        (can_start && !policy.stops_first).then_some(version)
     }
 
     /// If the latest version becomes the fallback, renews the positions that still await their turn. Otherwise they
@@ -101,7 +101,7 @@ impl Fleet {
         }
     }
 
-    /// Handles the loss of the fallback's template, after which only its running servers are left.
+    /// Handles the loss of the fallback's template or program, after which only its running servers are left.
     pub(super) fn end_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.rollout.on_fallback_lost();
         self.canary.leave(now, out);
@@ -147,7 +147,7 @@ impl Fleet {
         })
     }
 
-    /// Whether this server is on trial while the old template keeps serving, so that no Hit depends on the server.
+    /// Whether this server is on trial while the fallback keeps serving, so that no Hit depends on the server.
     pub fn has_fallback(&self, id: ServerId) -> bool {
         self.rollout.fallback().is_some() && self.canary.owns(id)
     }

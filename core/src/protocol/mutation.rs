@@ -80,6 +80,16 @@ pub enum Bug {
     AnyResultResets,
     /// A Hit passes a trial with its first success.
     FirstSuccessPasses,
+    /// Listing, opening or closing counts as a success in a trial.
+    AuxiliaryRequestPasses,
+    /// In a trial, a Hit keeps its earlier successes after an error.
+    ErrorKeepsSuccesses,
+    /// A server that is killed after its caller has cancelled counts towards the refusal of its version.
+    CancelsRefuse,
+    /// A replacement starts the installed file during a trial, although the old program is kept.
+    FallbackStartsNewFile,
+    /// The old program stays the fallback although it has loaded other libraries.
+    FallbackOutlivesLibraries,
     /// B10: an issuer does not check a quiet relay, and mistakes it for a silent one.
     UncheckedRelay,
     /// O8: messages with an old attach number are accepted.

@@ -275,6 +275,7 @@ impl Journal {
             times,
             lines,
             methods,
+            ..
         } = answered;
         if requests > 0 {
             self.logged = self.logged.max(Logged::Requests);

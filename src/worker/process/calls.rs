@@ -3,6 +3,9 @@
 //!
 //! Each slot stores its most recent calls. A call's *stamp* is its request number plus a base that the worker chooses
 //! for each Hit, so a Hit never sees the names of an earlier one. Rule C4: the server can write anything here.
+//!
+//! A request that lists, opens, closes or releases is *auxiliary*, and has an empty name. So has a call of an unknown
+//! method, which also has an error.
 
 use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
@@ -26,9 +29,13 @@ const TOTALS_WORDS: usize = NAMES + ROWS_MAX * METHOD_WORDS;
 const FIRST: usize = 0;
 const RUNNING: usize = 1;
 const LAST: usize = 2;
-const CALLS_KEPT: usize = 64;
+pub(crate) const CALLS_KEPT: usize = 64;
 const CALL_WORDS: usize = 1 + METHOD_WORDS + RAISED_WORDS;
 const SLOT_WORDS: usize = LAST + CALLS_KEPT * CALL_WORDS;
+
+/// The start of the error's name in an auxiliary request that has a name for the logs, such as Python's `__exit__`. As
+/// a text, it is empty.
+const AUXILIARY: [u8; 2] = [0, 1];
 
 /// The difference between the stamps of two Hits. The first stamp stays below 2^63, so Python can add to it.
 const HIT_STAMPS: u64 = 1 << 37;
@@ -40,6 +47,46 @@ pub struct Call {
     pub method: String,
     /// The error that the method raised; empty if none.
     pub raised: String,
+    /// What the request was for.
+    pub kind: CallKind,
+}
+
+/// What a request was for, according to its server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CallKind {
+    /// The server has no methods, or a later call has overwritten its report.
+    #[default]
+    Unreported,
+    /// It lists, opens, closes or releases, or it names no method that exists.
+    Auxiliary,
+    /// It runs a method.
+    Method,
+}
+
+impl Call {
+    /// Handles an `M` frame. An empty name makes the request auxiliary, even if a name for the logs follows.
+    pub(crate) fn on_named(&mut self, method: String) {
+        self.kind = if method.is_empty() || self.kind == CallKind::Auxiliary {
+            CallKind::Auxiliary
+        } else {
+            CallKind::Method
+        };
+        self.method = method;
+    }
+
+    /// Names the error and the method, such as `KeyError in price`.
+    pub(crate) fn describe_error(&self) -> String {
+        let error = if self.raised.is_empty() {
+            "a failure"
+        } else {
+            &self.raised
+        };
+        if self.method.is_empty() {
+            format!("{error} in a request that reached no method")
+        } else {
+            format!("{error} in {}", self.method)
+        }
+    }
 }
 
 /// Converts a name from a server into text that is safe to display.
@@ -105,6 +152,13 @@ impl SlotCalls {
         self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()
     }
 
+    /// Whether the server has reported any request of this Hit.
+    pub(crate) fn has_reports(&self) -> bool {
+        let first = self.0.load(FIRST);
+        let mut stamps = (0..CALLS_KEPT).map(|place| self.0.load(LAST + place * CALL_WORDS));
+        stamps.any(|stamp| (1..HIT_STAMPS).contains(&stamp.wrapping_sub(first)))
+    }
+
     /// The method that is running, or that was running when the process exited; empty if none.
     pub(crate) fn running(&self) -> String {
         let stamp = Some(self.0.load(RUNNING)).filter(|stamp| *stamp > self.0.load(FIRST));
@@ -113,9 +167,19 @@ impl SlotCalls {
 
     fn read(&self, stamp: u64) -> Option<Call> {
         let at = LAST + (stamp % CALLS_KEPT as u64) as usize * CALL_WORDS;
-        let call = (self.0.load(at) == stamp).then(|| Call {
-            method: name(&self.0.until_zero(at + 1, METHOD_WORDS)),
-            raised: name(&self.0.until_zero(at + 1 + METHOD_WORDS, RAISED_WORDS)),
+        let call = (self.0.load(at) == stamp).then(|| {
+            let method = name(&self.0.until_zero(at + 1, METHOD_WORDS));
+            let raised_at = at + 1 + METHOD_WORDS;
+            let is_auxiliary = method.is_empty() || self.0.load(raised_at).to_ne_bytes().starts_with(&AUXILIARY);
+            Call {
+                method,
+                raised: name(&self.0.until_zero(raised_at, RAISED_WORDS)),
+                kind: if is_auxiliary {
+                    CallKind::Auxiliary
+                } else {
+                    CallKind::Method
+                },
+            }
         });
         // A later call may have overwritten it meanwhile.
         if call.is_some() && self.0.load(at) == stamp {

@@ -102,6 +102,11 @@ impl LoanMemory {
         self.words.load(VERSION) != 0
     }
 
+    /// Whether the server uses `zhit.h`, whatever its version.
+    pub fn is_native(&self) -> bool {
+        !matches!(self.words.load(VERSION), 0 | u64::MAX)
+    }
+
     /// Whether the server asks to be replaced.
     pub fn retires(&self) -> bool {
         self.words.load(RETIRES) != 0

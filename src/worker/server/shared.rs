@@ -23,6 +23,7 @@
 //! |---|---|
 //! | `context` | the worker's fixed settings |
 //! | `endpoint`, `socket`, `dial` | the socket of a server process, and connections to servers |
+//! | `program` | the program of a native server, kept open as the fallback of a trial |
 //! | `silence` | how long a server has left its requests unanswered |
 
 mod actions;
@@ -35,6 +36,7 @@ pub(super) mod endpoint;
 mod entry;
 mod history;
 mod news;
+pub(super) mod program;
 mod readiness;
 mod servers;
 pub(super) mod silence;
@@ -52,4 +54,4 @@ pub(super) use self::claims::Grant;
 pub(super) use self::context::Context;
 pub(super) use self::news::{Exited, Origin, ServerEvent, SupervisorView};
 pub use self::servers::Servers;
-pub(super) use self::task::{Launch, Task};
+pub(super) use self::task::{Kept, Launch, Task};

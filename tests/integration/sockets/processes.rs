@@ -12,7 +12,11 @@ use zhit_core::protocol::message::{Pong, ProcessState};
 
 /// Starts a site with an unlimited grace period, and waits until all its server processes are ready.
 fn site_with(slots: u32, flags: &[&str]) -> SocketHost {
-    let flags = [&["--grace", NEVER, "--server"], flags, &["--", server()]].concat();
+    site_running(slots, flags, &[server()])
+}
+
+fn site_running(slots: u32, flags: &[&str], command: &[&str]) -> SocketHost {
+    let flags = [&["--grace", NEVER, "--server"], flags, &["--"], command].concat();
     let host = Host::serving(slots, &flags);
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
     SocketHost::of(host, &[])
@@ -219,7 +223,8 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
 
 #[test(wide("CPU time"))]
 fn a_new_version_that_only_fails_is_reported_even_without_an_old_server() {
-    let mut site = site_with(1, &["--processes", "1", "--max-hits", "1"]);
+    // Below a wrapper, the old program is no fallback.
+    let mut site = site_running(1, &["--processes", "1", "--max-hits", "1"], &["env", server()]);
     site.host.worker().signal(Signal::HUP);
     eventually("the trouble", || {
         assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));

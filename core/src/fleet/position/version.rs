@@ -119,6 +119,11 @@ impl Position {
         newest.is_some_and(|server| matches!(server.state, State::Resting { .. } | State::Trying))
     }
 
+    /// The number of the version that this server runs.
+    pub fn version_of(&self, id: ServerId) -> Option<u64> {
+        Some(self.servers.get(&id)?.version)
+    }
+
     /// The version of the template from which this server is forked.
     pub(in crate::fleet) fn copy_of(&self, id: ServerId) -> Option<u64> {
         let server = self.servers.get(&id)?;
@@ -131,7 +136,7 @@ impl Position {
             .any(|server| server.is_copy && server.version == version)
     }
 
-    /// Replaces a server that cannot start, because the template of its version is gone.
+    /// Replaces a server that cannot start, because the template or the program of its version is gone.
     pub(in crate::fleet) fn abandon(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
         self.step(now, id, Step::Replaced, out);
         self.replace(now, id, Parting::Ordinary, out);

@@ -23,12 +23,12 @@ const OF_PROCESS: [Event; 9] = [
 ];
 
 /// What can happen in a Hit before it is released.
-const OF_HIT: [&[Event]; 12] = [
+const OF_HIT: [&[Event]; 13] = [
     &[Event::Replied, Event::Succeeded],
     &[Event::Replied, Event::Succeeded],
     &[Event::Replied, Event::Succeeded],
     &[Event::Replied],
-    &[Event::HeldUp { has_replied: false }],
+    &[Event::Skipped { has_replied: false }],
     &[Event::LostRequest],
     &[Event::LostRequest, Event::LostRequest, Event::LostRequest],
     &[Event::KilledRequest],
@@ -36,6 +36,7 @@ const OF_HIT: [&[Event]; 12] = [
     &[Event::Silent],
     &[Event::StuckHit],
     &[Event::Overdue],
+    &[Event::IgnoredCancel, Event::Overdue],
 ];
 
 struct Jumble {
@@ -196,7 +197,8 @@ impl Jumble {
     fn complete(&mut self, action: Action) {
         let is_unlucky = self.random.below(8) == 0;
         match action {
-            Action::Start(id) => self.on(id, if is_unlucky { Event::Failed } else { Event::Works }),
+            Action::Start(id) if is_unlucky => self.on(id, Event::Failed),
+            Action::Start(id) => self.finish_start(id),
             Action::Stop(id) if is_unlucky => self.on(id, Event::Debugged),
             Action::Stop(id) | Action::Abort(id) | Action::Kill(id) => self.on(id, Event::Failed),
             Action::Template(TemplateAction::Load(id)) => {
@@ -217,6 +219,19 @@ impl Jumble {
             }
             Action::Refuse(_) | Action::Remove(_) => {}
         }
+    }
+
+    fn finish_start(&mut self, id: ServerId) {
+        let (is_kept, luck) = (self.fleet.kept_version_of(id).is_some(), self.random.below(6));
+        match luck {
+            0 if is_kept => {
+                self.change(|fleet, now, out| fleet.on_program_lost(now, id, out));
+                return;
+            }
+            1 if is_kept => _ = self.change(|fleet, now, out| fleet.on_file_changed(now, fleet.latest_version(), out)),
+            _ => _ = self.change(|fleet, _, _| fleet.on_program_started(id, luck > 2)),
+        }
+        self.on(id, Event::Works);
     }
 
     fn lose_template(

@@ -2,7 +2,7 @@
 //! sandboxes, so only `tests/features/reloads/test_rollouts.py` varies those.
 
 use super::positions::OWN;
-use super::world::{REQUESTS, Release, World};
+use super::world::{Programs, REQUESTS, Release, World};
 use super::*;
 
 /// In milliseconds: the time between requests, a client's wait before it gives up, a trial, and its repair.
@@ -16,6 +16,7 @@ struct Cell {
     policy: Policy,
     processes: u32,
     is_asleep: bool,
+    is_native: bool,
     release: Release,
 }
 
@@ -41,11 +42,16 @@ impl Cell {
             },
             processes: 1,
             is_asleep: false,
+            is_native: false,
             release: Good,
         }];
-        vary(&mut cells, &[None, Some(PRELOAD)], |cell, preload| {
-            cell.policy.preload = preload;
-        });
+        vary(
+            &mut cells,
+            &[(None, false), (None, true), (Some(PRELOAD), false)],
+            |cell, kind| {
+                (cell.policy.preload, cell.is_native) = kind;
+            },
+        );
         vary(&mut cells, &[None, Some(1), Some(4)], |cell, hits| {
             cell.policy.max_hits = hits;
         });
@@ -77,6 +83,10 @@ impl Cell {
         cells
     }
 
+    const fn has_kept_program(self) -> bool {
+        self.is_native && !self.is_asleep && !self.policy.stops_first
+    }
+
     /// The table in src/worker/README.md lists the other cells.
     fn is_safe(self) -> bool {
         let Policy {
@@ -89,10 +99,10 @@ impl Cell {
         let running = shrinking.map_or(self.processes, |_| u32::from(!self.is_asleep));
         match self.release {
             Release::Good | Release::Poisoned => true,
-            _ if preload.is_some() && !stops_first => true,
+            _ if (preload.is_some() && !stops_first) || self.has_kept_program() => true,
             _ if running <= u32::from(stops_first) => false,
             Release::CannotStart | Release::SetupFails => max_hits != Some(1),
-            Release::Slow | Release::Crashes(_) => max_hits.is_none(),
+            Release::Slow | Release::Crashes(_) | Release::Throws => max_hits.is_none(),
         }
     }
 }
@@ -101,6 +111,7 @@ impl Cell {
 #[derive(Default)]
 struct Report {
     unserved: usize,
+    unserved_on_trial: usize,
     was_refused: bool,
     has_promised_old_server: bool,
 }
@@ -114,6 +125,7 @@ fn watch(world: &mut World, milliseconds: u64, old: usize) -> Report {
         let late = world.waiting.partition_point(|since| since + WAIT < world.now);
         report.unserved += world.waiting.drain(..late).count();
         let World { fleet, seen, .. } = world;
+        report.unserved_on_trial += if fleet.has_trial() { late } else { 0 };
         seen.troubles.retain(|id| fleet.is_unresolved(*id));
         let troubles = seen.troubles.iter().map(|id| fleet.with_consequences(*id, ""));
         let text: String = troubles.chain(fleet.trouble()).collect();
@@ -141,6 +153,7 @@ fn watch(world: &mut World, milliseconds: u64, old: usize) -> Report {
 
 fn check(cell: Cell) {
     let mut world = World::new(0, cell.processes);
+    world.programs = cell.is_native.then(Programs::default);
     world.reload(Release::Good, cell.policy);
     world.run(if cell.is_asleep { 5000 } else { 1000 });
     assert_eq!(world.processes.is_empty(), cell.is_asleep);
@@ -156,8 +169,16 @@ fn check(cell: Cell) {
         Release::Poisoned => (false, 1),
         Release::CannotStart | Release::SetupFails => (true, 0),
         Release::Crashes(_) => (true, 3),
+        Release::Throws => unreachable!("such a release is neither accepted nor refused"),
     };
-    let failed = (world.seen.lost, report.unserved);
+    // Once a slow release has passed, `--max-hits` makes callers wait for its starts, unless it is preloaded.
+    let is_slow_anyway = cell.release == Release::Slow && cell.has_kept_program() && cell.policy.max_hits.is_some();
+    let unserved = if is_slow_anyway {
+        report.unserved_on_trial
+    } else {
+        report.unserved
+    };
+    let failed = (world.seen.lost, unserved);
     assert_eq!(failed == (lost, 0), cell.is_safe(), "lost and unserved: {failed:?}");
     assert!(cell.is_safe() || !report.has_promised_old_server);
     assert_eq!(report.was_refused, is_bad);

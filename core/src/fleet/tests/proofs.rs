@@ -2,7 +2,7 @@
 
 use super::world::{Release, World};
 use super::*;
-use crate::fleet::HitEvent::{BlockingTick, End, Fault, MissedDeadline, RawOutput, Successes, Tick};
+use crate::fleet::HitEvent::{Auxiliary, BlockingTick, End, Fault, MissedDeadline, Raised, RawOutput, Successes, Tick};
 
 const SUCCESS: HitEvent = Successes(1);
 
@@ -46,6 +46,45 @@ fn a_hit_on_trial_passes_once_with_its_end_its_fifth_success_or_its_timer() {
     check(&[(0, RawOutput), (1, RawOutput)], &[0]);
     check(&[(0, Successes(0)), (9000, Tick), (9001, End)], &[]);
     check(&[(0, Successes(4)), (1, Fault), (9000, Tick), (9001, End)], &[]);
+}
+
+#[test]
+fn an_error_voids_the_earlier_successes_and_only_a_method_that_returns_is_one() {
+    let [_, tried] = proofs(POLICY);
+    let check =
+        |events: &[(u64, HitEvent)], expected: &[u64]| assert_eq!(passes(tried, events), expected, "{events:?}");
+    check(
+        &[
+            (0, Successes(4)),
+            (1, Raised),
+            (2, Auxiliary),
+            (9000, Tick),
+            (9001, End),
+        ],
+        &[],
+    );
+    check(
+        &[(0, Successes(4)), (1, Raised), (2, SUCCESS), (3, Auxiliary), (4, End)],
+        &[4],
+    );
+    check(
+        &[(0, SUCCESS), (1, Raised), (2000, SUCCESS), (5000, Tick), (7000, Tick)],
+        &[7000],
+    );
+    check(&[(0, Auxiliary), (9000, Tick), (9001, End)], &[]);
+}
+
+#[test]
+fn only_a_hit_with_nothing_but_auxiliary_requests_is_skipped() {
+    let [_, tried] = proofs(POLICY);
+    assert!(!tried.is_skipped());
+    for other in [Auxiliary, Tick, SUCCESS, Raised, MissedDeadline, Fault] {
+        let mut proof = tried;
+        for event in [Auxiliary, other, Auxiliary, End] {
+            proof.on(at(0), event);
+        }
+        assert_eq!(proof.is_skipped(), matches!(other, Auxiliary | Tick), "{other:?}");
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! and how late orders arrive.
 
 use super::trace::{Trace, run_seeds};
-use super::world::{Release, World};
+use super::world::{Programs, Release, World};
 use super::*;
 
 const SEEDS: u64 = 300;
@@ -16,6 +16,7 @@ fn simulate(seed: u64) -> Trace {
     let mut world = World::new(seed, positions as u32);
     (world.has_faults, world.slowness) = (true, 10);
     world.trace = Some(Trace::EMPTY);
+    world.programs = (seed % 2 == 1).then(Programs::default);
     let (minimum, slots) = (world.below(positions) as u32, 1 + world.below(2) as u32);
     let after = Duration::from_millis([1, 50, 2000][world.below(3) as usize]);
     let policy = Policy {
@@ -40,6 +41,8 @@ fn simulate(seed: u64) -> Trace {
             2 => world.run(1500),
             3 => world.request(10),
             4 => world.crash_template(),
+            5 if world.programs.is_some() => world.install(Release::Good),
+            6 => world.programs.iter_mut().for_each(|programs| programs.library += 1),
             _ => world.request(1),
         }
         world.run(100);

@@ -70,6 +70,41 @@ impl Bench {
 }
 
 #[test]
+fn kills_after_a_cancel_never_get_a_version_refused() {
+    assert_notices(Bug::CancelsRefuse, || {
+        let mut bench = reloaded();
+        for round in 0..5 {
+            let now = 1020 + round * 10_000;
+            bench.tick(now);
+            let events = [Event::IgnoredCancel, Event::Overdue, Event::Released, Event::Failed];
+            assert_eq!(bench.run_hit(now, &events), 4 + 2 * round);
+            bench.starts(now + 2000);
+        }
+        assert!(bench.trouble().contains("has failed 5 Hits"), "{}", bench.trouble());
+        bench.tick(51_020);
+        bench.run_hit(51_020, &[Event::Overdue, Event::Released]);
+        assert!(
+            bench.trouble().contains("has lost 1 Hit, failed 5"),
+            "{}",
+            bench.trouble()
+        );
+    });
+}
+
+#[test]
+fn the_trouble_names_the_last_error_of_the_latest_version() {
+    let mut bench = reloaded();
+    bench.fleet.on_hit_error(4, "KeyError in price".to_owned());
+    bench.fleet.on_hit_error(2, "OSError in load".to_owned());
+    bench.tries(1020, FAILS);
+    assert!(
+        bench
+            .trouble()
+            .ends_with("stays in use; the last error was KeyError in price")
+    );
+}
+
+#[test]
 fn kills_for_memory_never_get_a_version_refused() {
     let mut bench = reloaded();
     for round in 0..5 {
@@ -134,8 +169,8 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
 #[test]
 fn a_hit_that_its_caller_held_up_does_not_count_or_use_up_a_turn() {
     let mut bench = reloaded();
-    let before_reply = [Event::HeldUp { has_replied: false }, Event::Released];
-    let during_reply = [Event::Replied, Event::HeldUp { has_replied: true }, Event::Released];
+    let before_reply = [Event::Skipped { has_replied: false }, Event::Released];
+    let during_reply = [Event::Replied, Event::Skipped { has_replied: true }, Event::Released];
     bench.tries(1020, &during_reply);
     bench.tick(1021);
     assert_eq!(bench.run_hit(1021, &before_reply), 4);

@@ -23,6 +23,8 @@ pub(super) enum Release {
     Crashes(u64),
     /// Its first Hit crashes it, in the last request.
     Poisoned,
+    /// In every Hit, the last method raises an error.
+    Throws,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,9 @@ pub(super) struct SimulatedProcess {
     /// The index of the release that it has loaded.
     pub(super) release: usize,
     parent: Option<TemplateId>,
+    /// Whether it runs a kept program, and the library that it has loaded.
+    is_kept: bool,
+    library: u32,
     hits: u32,
     pub(super) begun: u32,
     is_stopped: bool,
@@ -57,6 +62,8 @@ pub(super) struct Seen {
     /// The release of each answer.
     pub(super) answers: Vec<usize>,
     pub(super) lost: u32,
+    /// The number of Hits that have ended with an error.
+    pub(super) raised: u32,
     /// The servers that have failed.
     pub(super) troubles: BTreeSet<ServerId>,
 }
@@ -79,6 +86,17 @@ impl Random {
     }
 }
 
+/// What the worker of a native server knows about programs.
+#[derive(Default)]
+pub(super) struct Programs {
+    /// The release of each version's kept program, and the library that it has worked with.
+    kept: BTreeMap<u64, (usize, u32)>,
+    /// The version that has last started the installed file, and that release.
+    last_tried: (u64, usize),
+    /// The library on the disk.
+    pub(super) library: u32,
+}
+
 pub(super) struct World {
     random: Random,
     pub(super) now: u64,
@@ -90,6 +108,10 @@ pub(super) struct World {
     pub(super) processes: BTreeMap<ServerId, SimulatedProcess>,
     /// The release of each template.
     pub(super) templates: BTreeMap<TemplateId, usize>,
+    /// `None` unless the servers are native.
+    pub(super) programs: Option<Programs>,
+    /// Whether Hits only list the methods.
+    pub(super) only_lists: bool,
     /// When each waiting request arrived.
     pub(super) waiting: VecDeque<u64>,
     pub(super) seen: Seen,
@@ -113,6 +135,8 @@ impl World {
             releases: Vec::new(),
             processes: BTreeMap::new(),
             templates: BTreeMap::new(),
+            programs: None,
+            only_lists: false,
             waiting: VecDeque::new(),
             seen: Seen::default(),
             ordered: 0,
@@ -137,8 +161,12 @@ impl World {
         result
     }
 
-    pub(super) fn reload(&mut self, release: Release, policy: Policy) {
+    pub(super) fn install(&mut self, release: Release) {
         self.releases.push(release);
+    }
+
+    pub(super) fn reload(&mut self, release: Release, policy: Policy) {
+        self.install(release);
         self.change(|fleet, now, out| fleet.renew(now, policy, out));
     }
 
@@ -248,9 +276,10 @@ impl World {
             (Stage::Loads { .. }, _) => self.later(Happening::Server(id, Stage::SetsUp)),
             (Stage::Forks(template), _) => {
                 let release = self.templates[&template];
-                assert_eq!(
-                    self.fleet.position(id).copy_of(id),
-                    Some(release as u64 + 1),
+                // A file that is installed without a reload shifts the numbers of the versions.
+                let version = self.fleet.position(id).copy_of(id);
+                assert!(
+                    self.programs.is_some() || version == Some(release as u64 + 1),
                     "a copy of other files"
                 );
                 self.spawn(id, release, Some(template));
@@ -258,9 +287,50 @@ impl World {
                 self.later(Happening::Server(id, Stage::SetsUp));
             }
             (Stage::SetsUp, _) if is_unlucky => self.exit(id),
-            (Stage::SetsUp, _) => _ = self.on(id, Event::Works),
+            (Stage::SetsUp, _) => {
+                if self.may_serve(id) {
+                    self.on(id, Event::Works);
+                }
+            }
             (Stage::RunsHit(proof), _) => self.run_hit(id, release, proof),
         }
+    }
+
+    /// Keeps the program of a process that has finished its setup, or checks the libraries of a kept one.
+    fn may_serve(&mut self, id: ServerId) -> bool {
+        let (Some(programs), Some(process)) = (&self.programs, self.processes.get(&id)) else {
+            return true;
+        };
+        let loaded = (process.release, process.library);
+        if process.is_kept {
+            let is_same = programs.kept.values().any(|kept| *kept == loaded);
+            if !is_same {
+                self.change(|fleet, now, out| fleet.on_program_lost(now, id, out));
+            }
+            return is_same;
+        }
+        if process.parent.is_none() && self.change(|fleet, _, _| fleet.on_program_started(id, true)) {
+            let programs = self.programs.as_mut().unwrap();
+            programs.kept.insert(self.fleet.latest_version(), loaded);
+        }
+        true
+    }
+
+    /// The release of the kept program that this server starts, if it does not start the installed one.
+    fn choose_program(&mut self, id: ServerId) -> Option<usize> {
+        let programs = self.programs.as_mut()?;
+        let (latest, installed) = (self.fleet.latest_version(), self.releases.len() - 1);
+        let kept = self.fleet.kept_version_of(id);
+        let kept = kept.map(|version| (version.is_fallback, programs.kept[&version.number].0));
+        let Some((is_fallback, release)) = kept.filter(|(is_fallback, release)| *is_fallback || *release != installed)
+        else {
+            programs.last_tried = (latest, installed);
+            return None;
+        };
+        if !is_fallback || (programs.last_tried.0 == latest && programs.last_tried.1 != installed) {
+            self.change(|fleet, now, out| fleet.on_file_changed(now, latest, out));
+        }
+        Some(release)
     }
 
     fn run_hit(&mut self, id: ServerId, release: usize, mut proof: Proof) {
@@ -269,12 +339,23 @@ impl World {
             Release::Poisoned if self.seen.lost == 0 => Some(REQUESTS),
             _ => None,
         };
+        let is_on_trial = proof.is_on_trial();
         let mut judge = |world: &mut Self, event| {
             if proof.on(at(world.now), event) {
                 world.on(id, Event::Succeeded);
             }
         };
-        for request in 1..=REQUESTS {
+        let requests = if self.only_lists { 0 } else { REQUESTS };
+        let throws = self.releases[release] == Release::Throws && !self.only_lists;
+        let auxiliary = if is_on_trial {
+            HitEvent::Auxiliary
+        } else {
+            HitEvent::Successes(1)
+        };
+        if self.only_lists {
+            self.on(id, Event::Replied);
+        }
+        for request in 1..=requests {
             if crashes_in == Some(request) {
                 self.seen.lost += 1;
                 judge(self, HitEvent::Fault);
@@ -285,11 +366,27 @@ impl World {
             if request == 1 {
                 self.on(id, Event::Replied);
             }
-            judge(self, HitEvent::Successes(1));
+            let raises = throws && request == REQUESTS && is_on_trial;
+            judge(
+                self,
+                if raises {
+                    HitEvent::Raised
+                } else {
+                    HitEvent::Successes(1)
+                },
+            );
         }
+        judge(self, auxiliary);
         self.processes.get_mut(&id).unwrap().hits -= 1;
-        self.seen.answers.push(release);
+        if throws {
+            self.seen.raised += 1;
+        } else {
+            self.seen.answers.push(release);
+        }
         judge(self, HitEvent::End);
+        if proof.is_skipped() {
+            self.on(id, Event::Skipped { has_replied: true });
+        }
         self.on(id, Event::Released);
     }
 
@@ -297,17 +394,18 @@ impl World {
         let process = SimulatedProcess {
             release,
             parent,
+            library: self.programs.as_ref().map_or(0, |programs| programs.library),
             ..SimulatedProcess::default()
         };
         assert!(self.processes.insert(id, process).is_none(), "server {id} runs twice");
     }
 
     fn load(&mut self, id: ServerId, is_template: bool) {
-        let (release, loads) = (
-            self.releases.len() - 1,
-            Happening::Server(id, Stage::Loads { is_template }),
-        );
+        let kept = self.choose_program(id);
+        let release = kept.unwrap_or(self.releases.len() - 1);
+        let loads = Happening::Server(id, Stage::Loads { is_template });
         self.spawn(id, release, None);
+        self.processes.entry(id).or_default().is_kept = kept.is_some();
         match self.releases[release] {
             Release::Slow => self.due.push((self.now + SLOW_LOAD, loads)),
             _ => self.later(loads),

@@ -93,12 +93,21 @@ impl ServerConnection {
 
     /// See [`Dialogue::cancel_after_end`].
     pub fn cancel_after_end(&mut self, now: Moment) {
+        self.note_cancel();
         self.dialogue.cancel_after_end(now, &mut self.line);
     }
 
     /// See [`Dialogue::cancel_now`].
     pub fn cancel_now(&mut self, now: Moment) {
+        self.note_cancel();
         self.dialogue.cancel_now(now, &mut self.line);
+    }
+
+    /// A server that has already missed a deadline is to blame for a hang, even if the caller cancels afterwards.
+    fn note_cancel(&self) {
+        if (self.dialogue.is_replying() || self.dialogue.is_resumed()) && self.late().is_none() {
+            self.line.claim.on_cancel();
+        }
     }
 
     /// See [`Dialogue::kill_unless_ended`].

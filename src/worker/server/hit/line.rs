@@ -17,9 +17,10 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::claim::Claim;
+use super::loan::Answered;
 use crate::os::clock;
 use crate::sockets::Stream;
-use crate::worker::process::calls::{self, Call};
+use crate::worker::process::calls::{self, CALLS_KEPT, Call, CallKind};
 use crate::worker::server::shared::socket::REFUSAL_BYTES;
 
 /// The maximum number of frames or fragments to read per turn, so that a busy server does not delay the slot's loop
@@ -54,7 +55,7 @@ pub(crate) struct SocketLine {
     /// How many more frames or pieces this turn may read.
     reads_left: u32,
     received: ReceivedSoFar,
-    /// The number of replies completed on this line.
+    /// The number of replies completed on this line or during its loan.
     replies: u64,
     /// The last request for which the server sent a method name in a frame, and that method call.
     named: (u64, Call),
@@ -98,12 +99,15 @@ impl SocketLine {
     fn note_names(&mut self, frame: &Frame) {
         match frame {
             Frame::Method(name) => {
-                let (method, raised) = (calls::name(name), String::new());
-                self.named = (self.replies + 1, Call { method, raised });
+                if self.named.0 != self.replies + 1 {
+                    self.named = (self.replies + 1, Call::default());
+                }
+                self.named.1.on_named(calls::name(name));
             }
             Frame::Raised(name) => self.named.1.raised = calls::name(name),
             Frame::Body { last: true, .. } | Frame::Failed { .. } => {
                 self.replies += 1;
+                self.claim.on_reply_ended();
                 self.claim.calls().inspect(|calls| calls.on_reply(self.replies));
             }
             _ => {}
@@ -131,12 +135,36 @@ impl SocketLine {
         }
     }
 
-    /// This many requests have succeeded, here or during a loan.
-    pub(crate) fn on_successes(&mut self, count: u64) {
-        if count > 0 && self.received < ReceivedSoFar::Output {
+    /// The server has answered these requests during a loan.
+    pub(crate) fn on_answered(&mut self, answered: &Answered) {
+        let successes = answered.requests - answered.failed;
+        if successes > 0 && self.received < ReceivedSoFar::Output {
             self.on_output(clock::now());
         }
-        self.claim.judge(HitEvent::Successes(count));
+        let has_reports = || self.claim.calls().is_some_and(|calls| calls.has_reports());
+        if !(self.claim.is_on_trial() && has_reports()) {
+            return self.claim.judge(HitEvent::Successes(successes));
+        }
+        // Only the most recent calls are known. The others may have raised errors, so they are no successes.
+        for age in (0..answered.requests.min(CALLS_KEPT as u64)).rev() {
+            let request = answered.last - age;
+            let has_failed = answered.lines.iter().any(|line| line.seq == request && line.code != 0);
+            self.claim.judge_call(&self.call(request), has_failed);
+        }
+    }
+
+    /// The loan is over, and the line continues after this many replies.
+    pub(crate) const fn on_loan_ended(&mut self, replies: u64) {
+        self.replies = replies;
+    }
+
+    /// Judges the reply that has just ended on this line.
+    fn judge_reply(&self, has_failed: bool) {
+        let call = self.claim.is_on_trial().then(|| self.call(self.replies));
+        match call.filter(|call| call.kind != CallKind::Unreported) {
+            Some(call) => self.claim.judge_call(&call, has_failed),
+            None => self.claim.judge(HitEvent::Successes((!has_failed).into())),
+        }
     }
 
     /// The server has accepted a loan or a request, so the Hit can no longer move to another server.
@@ -190,7 +218,7 @@ impl Line for SocketLine {
                     None => return Ok(None),
                 }
                 let is_at_frame = self.framing == SocketFraming::Zhit && self.decoder.is_between_frames();
-                if is_at_frame && frame::is_one_method(&self.input) {
+                if is_at_frame && frame::are_methods(&self.input) {
                     // A server still reports method names while its library hangs, so this does not count as a sign of
                     // life.
                     self.on_taken();
@@ -338,9 +366,17 @@ impl Line for SocketLine {
 
     fn notify(&mut self, event: DialogueEvent) {
         match event {
-            DialogueEvent::Succeeded => self.on_successes(1),
-            // Even in the middle of an upload, this failure is the server's own.
-            DialogueEvent::Failed => self.claim.set_awaits_caller(false),
+            DialogueEvent::Succeeded => {
+                if self.received < ReceivedSoFar::Output {
+                    self.on_output(clock::now());
+                }
+                self.judge_reply(false);
+            }
+            DialogueEvent::Failed => {
+                // Even in the middle of an upload, this failure is the server's own.
+                self.claim.set_awaits_caller(false);
+                self.judge_reply(true);
+            }
             DialogueEvent::Late(at, grace) => self.claim.report_late(at, grace),
             DialogueEvent::LostRequest => self.claim.report_lost_request(),
             DialogueEvent::LostLine => self.claim.report_lost(),

@@ -87,7 +87,7 @@ impl Loan {
             line.claim.report_request(now, server.dialogue.grace());
         }
         let mut answered = lent.read_answered(now);
-        line.on_successes(answered.requests - answered.failed);
+        line.on_answered(&answered);
         line.end_turn();
         add_methods(&mut answered, &server);
         ControlFlow::Continue((Self { lent, server }, answered))
@@ -150,7 +150,8 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
     if let Some(at) = returned.output_at {
         line.on_output(at);
     }
-    line.on_successes(returned.answered.requests - returned.answered.failed);
+    line.on_answered(&returned.answered);
+    line.on_loan_ended(returned.resume.answered);
     if returned.end.phase == Phase::Over && returned.end.has_caller_left() {
         // The thread has answered all requests, so a crash can only have happened while it freed the Hit's state.
         line.claim.report_finished();

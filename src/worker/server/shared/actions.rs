@@ -8,7 +8,7 @@ use zhit_core::fleet::{Action, ServerId, TemplateAction};
 use super::endpoint::Endpoint;
 use super::entry::Entry;
 use super::state::State;
-use super::task::{Launch, Task};
+use super::task::{Kept, Launch, Task};
 
 impl State {
     /// Queues the task for an action of the fleet, unless the same change has already made it obsolete.
@@ -53,9 +53,13 @@ impl State {
         let wanted = self.wanted.as_ref()?;
         // A failed server restarts with the same program, even if the layout now names a different one.
         if !self.entries.contains_key(&id) {
-            // A copy uses the settings of its template, which may belong to the old version.
+            // A template or a kept program may belong to the old version, whose settings then apply.
             let template = self.fleet().template_of(id);
-            let server = template.and_then(|one| self.templates.get(&one)).unwrap_or(wanted);
+            let kept = self.kept_program(id);
+            let server = template.and_then(|one| self.templates.get(&one));
+            let server = server
+                .or(kept.as_ref().map(|kept| kept.program.server()))
+                .unwrap_or(wanted);
             let entry = Entry::new(Arc::clone(server), self.free_name());
             self.entries.insert(id, entry);
         }
@@ -67,6 +71,16 @@ impl State {
         let file_name = format!("{}.s{}", self.context.worker, entry.name);
         entry.begin_start(Arc::new(Endpoint::new(self.context.dir.join(file_name))));
         self.launch(id).map(Task::Start)
+    }
+
+    /// A start with a single attempt takes the installed file, because it has no trial.
+    fn kept_program(&self, id: ServerId) -> Option<Kept> {
+        let version = self.fleet().kept_version_of(id)?;
+        let kept = Kept {
+            program: Arc::clone(self.programs.get(&version.number)?),
+            is_fallback: version.is_fallback,
+        };
+        (kept.is_fallback || !self.context.has_one_attempt()).then_some(kept)
     }
 
     /// The lowest number that is not used in any socket's name.
@@ -92,6 +106,11 @@ impl State {
             slots: fleet.policy().slots,
             is_trusted: position.is_trusted(),
             is_only_attempt: fleet.is_only_attempt(id),
+            latest: (
+                fleet.latest_version(),
+                Arc::clone(self.wanted.as_ref().unwrap_or(&entry.server)),
+            ),
+            kept: self.kept_program(id),
         })
     }
 }

@@ -11,6 +11,7 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::{size, span};
 
 use super::diagnosis::Diagnosis;
+use super::program::KeptProgram;
 use super::servers::Servers;
 use super::state::{Advice, LogLine, State};
 use super::task::Task;
@@ -34,6 +35,15 @@ pub(crate) enum ServerEvent {
         why: String,
         is_being_written: bool,
     },
+    /// A replacement has found a file that has not been tried. `latest` is from its [`Launch`](super::Launch).
+    FileChanged {
+        latest: u64,
+    },
+    /// A server that started the installed file has passed its first accept test, and has this program.
+    /// [`Works`](Self::Works) follows.
+    ProgramOpened(ServerId, Option<Arc<KeptProgram>>),
+    /// The kept program of this starting server must not serve, for this reason.
+    ProgramLost(ServerId, String),
     /// An accept test succeeded. `connection` is the accept test's connection, if it is still open, and `bytes` is the
     /// resident memory of the process.
     Works {
@@ -141,6 +151,9 @@ impl State {
                 why,
                 is_being_written,
             } => self.on_not_started(id, why, is_being_written),
+            ServerEvent::FileChanged { latest } => self.on_file_changed(latest),
+            ServerEvent::ProgramOpened(id, program) => self.on_program_opened(id, program),
+            ServerEvent::ProgramLost(id, why) => self.on_program_lost(id, &why),
             ServerEvent::Works { id, connection, bytes } => self.on_accept_test_passed(id, connection, bytes),
             ServerEvent::Measured { id, bytes } => {
                 if self.memory_limit().is_some_and(|limit| bytes > limit) {

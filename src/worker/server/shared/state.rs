@@ -15,6 +15,7 @@ use super::context::Context;
 use super::diagnosis::Trouble;
 use super::entry::Entry;
 use super::history::History;
+use super::program::KeptProgram;
 use super::readiness::Readiness;
 use super::task::Task;
 use crate::layout::Server;
@@ -32,6 +33,8 @@ pub(super) struct State {
     pub(super) entries: BTreeMap<ServerId, Entry>,
     /// The settings with which each template was loaded.
     pub(super) templates: BTreeMap<TemplateId, Arc<Server>>,
+    /// The kept program of the latest version and of the fallback, by their numbers.
+    pub(super) programs: BTreeMap<u64, Arc<KeptProgram>>,
     /// Connections of finished Hits that the server at an address has not closed yet. Each occupies a place, even if
     /// the fleet has given that address a new id since.
     pub(super) stuck: Vec<StuckHit>,
@@ -111,6 +114,7 @@ impl State {
             wanted: None,
             entries: BTreeMap::new(),
             templates: BTreeMap::new(),
+            programs: BTreeMap::new(),
             stuck: Vec::new(),
             oversize: None,
             troubles: Vec::new(),
@@ -157,6 +161,7 @@ impl State {
             self.log(LogLine::Foreground("the new server has passed its trial".to_owned()));
         }
         self.troubles.retain(|trouble| self.fleet.is_unresolved(trouble.id));
+        self.programs.retain(|version, _| self.fleet.keeps_program(*version));
         let trouble = self.fleet.trouble();
         if trouble != earlier_trouble {
             self.effects.log.extend(trouble.map(LogLine::Warning));

@@ -9,6 +9,7 @@ use zhit_core::protocol::Moment;
 
 use super::diagnosis::Diagnosis;
 use super::endpoint::Endpoint;
+use super::program::KeptProgram;
 use crate::layout::Server;
 
 /// The supervisor performs these in order.
@@ -66,4 +67,15 @@ pub(crate) struct Launch {
     pub(crate) is_trusted: bool,
     /// Whether the fleet gives up if this start fails.
     pub(crate) is_only_attempt: bool,
+    /// The number and the settings of the latest version, which is a newer one if this server belongs to the fallback.
+    pub(crate) latest: (u64, Arc<Server>),
+    /// `None` if the server starts whatever is installed.
+    pub(crate) kept: Option<Kept>,
+}
+
+/// The kept program of a server's version.
+pub(crate) struct Kept {
+    pub(crate) program: Arc<KeptProgram>,
+    /// See [`KeptVersion`](zhit_core::fleet::KeptVersion).
+    pub(crate) is_fallback: bool,
 }

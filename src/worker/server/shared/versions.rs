@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use zhit_core::fleet::{Fleet, Policy, Preload, Shrinking};
+use zhit_core::fleet::{Fleet, Policy, Preload, ServerId, Shrinking};
 use zhit_core::protocol::limits::SHRINK_AFTER;
 
+use super::program::KeptProgram;
 use super::servers::Servers;
 use super::state::{LogLine, State};
 use super::task::Task;
@@ -137,6 +138,31 @@ impl State {
             self.count_stuck();
         }
         self.wanted = server.cloned().map(Arc::new);
+    }
+
+    /// Begins the trial of a file that was installed without a reload.
+    pub(super) fn on_file_changed(&mut self, latest: u64) {
+        if self.change_fleet(|fleet, now, actions| fleet.on_file_changed(now, latest, actions)) {
+            self.troubles.clear();
+            let text = "the server's program has changed; the old one serves until the new one has passed its trial";
+            self.log(LogLine::Foreground(text.to_owned()));
+        }
+    }
+
+    pub(super) fn on_program_opened(&mut self, id: ServerId, program: Option<Arc<KeptProgram>>) {
+        let must_keep = self.change_fleet(|fleet, _, _| fleet.on_program_started(id, program.is_some()));
+        if let Some(program) = program.filter(|_| must_keep) {
+            let version = self.fleet().latest_version();
+            self.programs.insert(version, program);
+        }
+    }
+
+    pub(super) fn on_program_lost(&mut self, id: ServerId, why: &str) {
+        if self.change_fleet(|fleet, now, actions| fleet.on_program_lost(now, id, actions)) {
+            self.log(LogLine::Warning(format!(
+                "cannot start the old program again: {why}; replacements now run the installed release"
+            )));
+        }
     }
 
     /// Replaces all servers with ones that start after this pause, and get a single attempt.

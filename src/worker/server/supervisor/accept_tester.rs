@@ -101,7 +101,7 @@ impl AcceptTester {
         &mut self,
         id: ServerId,
         progress: Progress,
-        process: Option<&mut SupervisedProcess>,
+        mut process: Option<&mut SupervisedProcess>,
         events: &mut Vec<ServerEvent>,
     ) -> Option<AcceptTest> {
         match progress {
@@ -111,6 +111,12 @@ impl AcceptTester {
                 has_announced_ready,
             } => {
                 self.expects_ready = has_announced_ready;
+                if let Some(process) = &mut process
+                    && let Some(source) = process.source.take()
+                    && !source.on_works(id, &process.info, events)
+                {
+                    return None;
+                }
                 let bytes = process.map_or(0, SupervisedProcess::on_accept_test_passed);
                 events.push(ServerEvent::Works { id, connection, bytes });
             }

@@ -9,6 +9,7 @@ use zhit_core::protocol::SocketFraming;
 use super::accept_test::AcceptTest;
 use super::accept_tester::AcceptTester;
 use super::process::{ServerResources, StartError, SupervisedProcess};
+use super::programs::ProgramSource;
 use super::watched::{ListeningProcess, LoadingTemplate, WatchedServer};
 use crate::layout::{Handler, ServerSource};
 use crate::os::{MappedWords, clock};
@@ -37,6 +38,7 @@ impl Launcher {
     pub(super) fn start(
         &self,
         launch: &Launch,
+        source: ProgramSource,
         accept_tester: &AcceptTester,
         events: &mut Vec<ServerEvent>,
     ) -> Result<WatchedServer, StartError> {
@@ -46,7 +48,7 @@ impl Launcher {
         if launch.server.server_settings().preloads {
             return Ok(WatchedServer::AwaitingTemplate(accept_test));
         }
-        let process = SupervisedProcess::start(self.context(), program_of(launch), self.resources(launch)?)?;
+        let process = SupervisedProcess::start(self.context(), program_of(launch), source, self.resources(launch)?)?;
         Ok(begin_starting(launch, process, accept_test, Origin::Program, events))
     }
 
@@ -84,6 +86,7 @@ impl Launcher {
             None
         };
         Ok(ServerResources {
+            kept: None,
             listener,
             path: launch.endpoint.path().to_owned(),
             memory,

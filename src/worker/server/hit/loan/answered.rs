@@ -45,6 +45,8 @@ pub struct AnsweredRequest {
 pub struct Answered {
     /// The number of requests.
     pub requests: u64,
+    /// The number of the last one in its Hit.
+    pub last: u64,
     /// How many of them failed.
     pub failed: u64,
     /// Bytes of the requests, and of their replies.
@@ -101,6 +103,7 @@ impl Reader {
         lines.truncate(usize::try_from(requests).unwrap_or(LINES));
         Answered {
             requests,
+            last: answered,
             failed: failed.min(requests),
             bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, micros)),
             times: self.times(now, page),

@@ -1,0 +1,142 @@
+"""In a trial, only a method that returns is a success, in C and Python and on every route to the server."""
+
+from __future__ import annotations
+
+import json
+import socket
+import struct
+import sys
+from collections.abc import Iterator
+
+import pytest
+from support import PATIENCE, ROOT, Site, eventually
+
+from .native import WAIT, call, install, ping, program, reload
+
+pytestmark = pytest.mark.needs("cc")
+
+SOURCE = """
+class Shop:
+    def release(self): return {release}
+    def fail(self): raise KeyError("no such price")
+    def close(self): pass
+"""
+OPEN, LIST, CLOSE = {"do": "open"}, {"do": "list"}, {"do": "close"}
+RETURNS, RAISES, UNKNOWN, UNREADABLE = {"method": "release"}, {"method": "fail"}, {"method": "missing"}, "no call"
+
+
+def connect(address: str) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX)
+    connection.settimeout(PATIENCE)
+    connection.connect(address)
+    return connection
+
+
+def send(connection: socket.socket, request: object) -> None:
+    line = json.dumps(request).encode() + b"\n"
+    connection.sendall(struct.pack(">cI", b"E", len(line)) + line)
+
+
+def ask(connection: socket.socket, request: object) -> bytes:
+    """Returns the payloads of all frames up to the end of the reply."""
+    send(connection, request)
+    kind, payloads = b"", b""
+    with connection.makefile("rb") as replies:
+        while kind not in (b"E", b"F"):
+            kind, length = struct.unpack(">cI", replies.read(5))
+            payloads += replies.read(length)
+    return payloads
+
+
+class Shop:
+    """A pool whose grace period never ends, so that a reload gives the new release one Hit that counts."""
+
+    def __init__(self, site: Site, language: str, route: str) -> None:
+        self.site, self.language, self.release = site, language, 0
+        flags = ["--pool", "p", "--slots", "2", "--grace", "1h", *(["--record", "records"] if route == "recorded" else [])]
+        command = ["./server"] if language == "c" else [sys.executable, "-m", "zhit.host", "shop:Shop"]
+        site.env["PYTHONPATH"] = str(ROOT / "python")
+        self.install()
+        if route == "frames":
+            # Without the shared memory, a server sends its reports in frames.
+            command = ["env", "-u", "ZHIT_LEND", *command]
+        site.worker(*flags, "--server", "--", *command)
+        self.address = site.listener("--pool", "p", *WAIT)
+
+    def install(self) -> None:
+        self.release = self.release % 2 + 1
+        if self.language == "c":
+            install(program(self.release), self.site.folder / "server")
+        else:
+            self.site.write("shop.py", SOURCE.format(release=self.release))
+
+    def begin_trial(self) -> None:
+        self.install()
+        assert "on trial" in reload(self.site)
+
+    def hit(self, *requests: object) -> None:
+        """Sends the requests in one Hit, and waits until the worker has ended it."""
+        with connect(self.address) as connection:
+            for request in requests:
+                ask(connection, request)
+        eventually("the Hit has ended", lambda: not self.is_busy())
+
+    def is_busy(self) -> bool:
+        return bool(json.loads(self.site.run("zhit", "ping", "--json", code=None))["slots"]["busy"])
+
+    def passes(self) -> None:
+        eventually("the trial ends", lambda: "trial" not in ping(self.site) and "served none" not in ping(self.site))
+        assert [call(self.site, "release") for _ in range(2)] == [str(self.release)] * 2
+
+
+@pytest.fixture(scope="module", params=["c lent", "c recorded", "c frames", "python memory", "python frames"])
+def shop(request: pytest.FixtureRequest) -> Iterator[Shop]:
+    with Site() as site:
+        yield Shop(site, *request.param.split())
+
+
+@pytest.mark.parametrize(
+    ("request_", "error"),
+    [
+        (RAISES, "KeyError in fail"),
+        (UNKNOWN, "AttributeError in a request that reached no method"),
+        (UNREADABLE, "ValueError in a request that reached no method"),
+    ],
+    ids=["raises", "unknown", "unreadable"],
+)
+def test_an_error_fails_the_hit_despite_earlier_methods_and_a_later_close(shop, request_, error):
+    shop.begin_trial()
+    shop.hit(OPEN, RETURNS, request_, CLOSE)
+    text = eventually("ping reports the failure", lambda: (text := ping(shop.site)) and "failed 1 Hit" in text and text)
+    assert f"the last error was {error}" in " ".join(text.split())
+
+
+def test_a_hit_without_a_method_is_skipped_and_a_method_after_an_error_passes(shop):
+    shop.begin_trial()
+    shop.hit(OPEN, *[LIST] * 6, CLOSE)
+    text = ping(shop.site)
+    assert "on trial" in text
+    assert "failed" not in text
+    shop.hit(OPEN, RAISES, RETURNS, CLOSE)
+    shop.passes()
+
+
+def test_calls_that_are_killed_after_a_cancel_do_not_refuse_a_release(site):
+    install(program(1), site.folder / "server")
+    site.worker("--pool", "p", "--processes", "1", "--grace", "300ms", "--crashes", "crashes", "--server", "--", "./server")
+    address = site.listener("--pool", "p", *WAIT)
+    install(program(2, "-DTHROWS=1"), site.folder / "server")
+    reload(site)
+
+    def abandon_call_of_new_server() -> bool:
+        with connect(address) as connection:
+            if b"KeyError" not in ask(connection, RETURNS):
+                return False
+            before = site.log("worker").count("hanging")
+            send(connection, {"method": "hang"})
+            return eventually("the call runs", lambda: site.log("worker").count("hanging") > before)
+
+    for _ in range(3):
+        eventually("the new server gets a Hit", abandon_call_of_new_server)
+    eventually("all three are killed", lambda: site.log("worker").count("killing it") == 3)
+    assert "has failed 3 Hits and served none, so it gets one Hit every" in " ".join(ping(site).split())
