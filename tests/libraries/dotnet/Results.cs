@@ -28,7 +28,7 @@ internal static class Results
     {
         var note = new Note { Text = "tea", Tags = { "shop" }, Counts = { { "Cups", 2 } }, Steps = { 1 } };
         Console.WriteLine(hit.Call<string>("keys", note));
-        var partial = new Dictionary<string, object> { { "text", "milk" }, { "sizes", new List<int> { 4 } }, { "words", new[] { "x" } } };
+        var partial = new Dictionary<string, object> { { "text", "milk" }, { "sizes", new List<int> { 4 } }, { "words", new List<string> { "x" } } };
         foreach (var count in new[] { 1, HotRows })
         {
             Console.WriteLine(hit.Call<Note[]>("repeat", note, count).Last());
