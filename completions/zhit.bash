@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-v -S -N -q -h -V --cluster --host --key --layout --verbose --call --methods --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --batch-wait --in-order --stop-after --skip-unreachable --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-v -S -N -q -h -V --cluster --host --key --layout --verbose --call --methods --pool --all --to --except --dry-run --expect --strict --no-strict --stream --cancel --batch --batch-wait --in-order --stop-after --skip-unreachable --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -522,7 +522,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__drain)
-            opts="-v -h -V --cluster --host --key --layout --verbose --force --strict --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --force --strict --no-strict --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -964,7 +964,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__ping)
-            opts="-v -h -V --cluster --host --key --layout --verbose --count --interval --wait --wait-ready --workers --hits --vote --hops --request --pool --remote-pools --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --count --interval --wait --wait-ready --workers --hits --vote --hops --request --pool --remote-pools --no-remote-pools --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1026,7 +1026,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__reload)
-            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --strict --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --strict --no-strict --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

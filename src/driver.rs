@@ -99,8 +99,10 @@ impl Driver {
         // reports.
         self.receive_from_slot()?;
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some(message) = broker.recv_from_broker()? else {
-                break;
+            let message = match broker.recv_from_broker() {
+                Ok(Some(message)) => message,
+                Ok(None) => break,
+                Err(error) => return self.abandon(broker).and(Err(error)),
             };
             on_broker_message(&message);
             self.on_broker_message(message);

@@ -11,7 +11,7 @@ mod reload;
 
 use zhit_core::Exit;
 
-pub use self::options::{DrainOptions, Operation, ReloadOptions};
+pub use self::options::{DrainOptions, Operation, ReloadOptions, Strictness};
 use crate::inspect::PingOptions;
 use crate::inspect::query::inquirer::Inquirer;
 use crate::net::Context;
@@ -28,6 +28,8 @@ pub fn run(
     stop: &Stop,
 ) -> Result<Exit, Failure> {
     let mut inquirer = Inquirer::new(options, context, home, stop)?;
+    // The other commands fail instead.
+    inquirer.warns_of_cluster = matches!(operation, Operation::Close(_));
     match operation {
         Operation::Close(id) => close::run(options, *id, &mut inquirer),
         Operation::Reload(reload) => reload::run(options, reload, &mut inquirer),

@@ -72,6 +72,8 @@ pub enum NetError {
         "cannot listen for other hosts: this process started without the key that the layout gives this host; restart it"
     )]
     KeyNotHere,
+    #[error("cannot open a Hit: {0}")]
+    OtherCluster(String),
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
     #[error(transparent)]

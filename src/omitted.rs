@@ -49,7 +49,7 @@ struct Entry {
     names: Vec<String>,
     /// The reason and the remedy, as a sentence that makes sense by itself.
     why: String,
-    /// Set if no operator could do anything about it, so that `--strict` ignores it.
+    /// Set if it does not make the command fail.
     is_excused: bool,
 }
 
@@ -172,6 +172,14 @@ impl Omitted {
         self.0.extend(other.0);
     }
 
+    /// Keeps these entries from making the command fail, if `is_excused` is set.
+    pub(crate) fn excused_if(mut self, is_excused: bool) -> Self {
+        for entry in &mut self.0 {
+            entry.is_excused |= is_excused;
+        }
+        self
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -187,7 +195,7 @@ impl Omitted {
         }
     }
 
-    /// The names that make `--strict` fail, or `None` if there are none.
+    /// The names that make a strict command fail, or `None` if there are none.
     pub(crate) fn unexcused(&self) -> Option<String> {
         let entries = self.0.iter().filter(|entry| !entry.is_excused);
         let names: Vec<String> = entries.flat_map(|entry| entry.names.clone()).collect();

@@ -693,6 +693,11 @@ impl Session {
         self.end_early(Outcome::Abandoned, out);
     }
 
+    /// Ends the Hit, because its host turns out to belong to another cluster.
+    pub fn on_other_cluster(&mut self, why: &str, out: &mut Outbox) {
+        self.end_early(Outcome::Lost(Lost::OtherCluster(why.to_owned())), out);
+    }
+
     fn end_early(&mut self, outcome: Outcome, out: &mut Outbox) {
         match &self.phase {
             Phase::Ended { .. } => return,

@@ -40,21 +40,18 @@ fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &NameFolder) 
     ))
 }
 
-/// The warning for a pattern of `--except` that matches nothing, which is probably a typo.
+/// The warning for a pattern of `--except` whose workers don't exist at the moment.
 fn idle_exception(glob: &Glob, all: &Coordinator, hosts: &[String]) -> Option<String> {
-    let matching: Vec<&String> = hosts.iter().filter(|host| glob.matches_host(host)).collect();
+    let mut matching = hosts.iter().filter(|host| glob.matches_host(host));
     let is_listed =
-        |host: &&String| all.config().hosts.contains(host) && !all.silent_hosts().any(|silent| silent == *host);
-    let are_workers_known = all.unlisted() == 0 && matching.iter().all(is_listed);
-    let what = if matching.is_empty() {
-        "host".to_owned()
-    } else if are_workers_known && !all.excepted().any(|name| glob.matches(name)) {
-        match &all.config().targets.pool {
-            Some(pool) => format!("worker of pool {pool}"),
-            None => "worker".to_owned(),
-        }
-    } else {
+        |host: &String| all.config().hosts.contains(host) && !all.silent_hosts().any(|silent| silent == host);
+    let are_workers_known = all.unlisted() == 0 && matching.all(is_listed);
+    if !are_workers_known || all.excepted().any(|name| glob.matches(name)) {
         return None;
+    }
+    let what = match &all.config().targets.pool {
+        Some(pool) => format!("worker of pool {pool}"),
+        None => "worker".to_owned(),
     };
     Some(format!(
         "--except {} matches no {what}, so it excludes nothing",

@@ -52,11 +52,14 @@ pub(super) fn list(all: &Coordinator, folder: &NameFolder) -> Omitted {
         of_pool(all)
     );
     omitted.add(What::Worker, &missing, why);
+    // These workers started after the request, so they don't need it.
+    let mut latecomers = Omitted::default();
     let why = format!(
         "joined too late to be asked: {}; to ask now, use --to",
         folder.fold(&late)
     );
-    omitted.add(What::Worker, &late, why);
+    latecomers.add(What::Worker, &late, why);
+    omitted.append(latecomers.excused_if(true));
     omitted
 }
 

@@ -1,7 +1,6 @@
 //! The options of `zhit broadcast`, without clap.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::protocol::Timing;
@@ -59,8 +58,10 @@ pub struct BroadcastOptions {
     pub request: Option<Vec<u8>>,
     /// What the request is.
     pub question: Question,
-    /// Whether it is a failure to miss a host that the layout lacks. A script may use a partial layout on purpose.
+    /// Whether it is a failure to miss a host that the layout lacks.
     pub needs_all_hosts: bool,
+    /// Whether it is a failure if a name in `--to` matches no worker.
+    pub needs_all_names: bool,
     /// Addresses of the brokers of other hosts, by host.
     pub others: OtherBrokers,
     /// This host and all hosts of the layout, whether or not the broadcast selects them.
@@ -69,8 +70,6 @@ pub struct BroadcastOptions {
     pub is_outside: bool,
     /// The socket that `--pool` names. Its private pool becomes the target before the command runs.
     pub socket: Option<PathBuf>,
-    /// How long to let the user cancel before anything is sent, after a warning about the command line.
-    pub time_to_cancel: Option<Duration>,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
     /// The error to report if no worker serves the pool. Set only if the layout does not list the pool.

@@ -1,7 +1,5 @@
 //! Notices a `--host` that was probably meant to choose the target, as in psql. In zhit, it names this machine.
 
-use std::time::Duration;
-
 use super::Command;
 use super::log::shows_warnings;
 use crate::broadcast::BroadcastOptions;
@@ -9,9 +7,6 @@ use crate::client::HitUse;
 use crate::inspect::Task;
 use crate::layout::{self, Layout, PlaceInCluster};
 use crate::runtime::{Identity, RuntimePath, expects_broker};
-
-/// Long enough to read a warning and press Ctrl-C.
-const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
 
 /// The hint for a command on which the user typed `--host`, if it names another machine and there is no other target.
 pub(super) fn hint(command: &Command, layout: &Layout) -> Option<String> {
@@ -48,19 +43,17 @@ pub(super) fn may_mean_target(options: &BroadcastOptions, layout: &Layout) -> bo
     place.is_given && asks_others && !has_target && !is_own_host(place, layout)
 }
 
-/// How long such a broadcast waits after its warning. Call this only if somebody is at the terminal to cancel it.
-///
-/// A warning may rest on a suspicion, but a delay needs proof that the flag is wrong: this machine runs the broker of a
-/// different host. A container or a host whose broker is down names itself with `--host`, and must not wait.
-pub(super) fn time_to_cancel(options: &BroadcastOptions, layout: &Layout) -> Option<Duration> {
-    let place = &options.place;
-    let usual = usual_identity(place, layout);
-    let is_mistake = options.config.mode.sends_request()
-        && may_mean_target(options, layout)
-        && is_other_machine(place, layout)
-        && layout.hosts.contains_key(&usual.host)
-        && runs_here(place, &usual.dir);
-    is_mistake.then_some(TIME_TO_CANCEL)
+/// Refuses such a broadcast if the flag names another machine. Without that evidence it only causes a warning, because
+/// one machine can run several hosts, whose commands need `--host`.
+pub(super) fn check_broadcast(options: &BroadcastOptions, layout: &Layout) -> Result<(), String> {
+    if !may_mean_target(options, layout) || !is_other_machine(&options.place, layout) {
+        return Ok(());
+    }
+    let host = &options.place.host;
+    Err(format!(
+        "cannot broadcast with --host {host}: the flag names this machine, not a target, and {host} has no broker here; \
+         to ask only {host}, use --to {host}, or if this machine is {host}, set ZHIT_HOST={host}"
+    ))
 }
 
 /// A host without an address cannot be a target. Its entry names a machine that runs only clients, and no broker.

@@ -12,11 +12,12 @@ use super::values::{choice, pool_or_socket};
 use super::{Command, ping, texts};
 use crate::inspect::{PingOptions, Target};
 use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, Span, SpanOrZero, identify};
-use crate::manage::{DrainOptions, Operation, ReloadOptions};
+use crate::manage::{DrainOptions, Operation, ReloadOptions, Strictness};
 use crate::runtime::RuntimePath;
 use crate::term::Format;
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[command(after_help = texts::after_help("reload"), after_long_help = texts::after_long_help("reload"))]
 pub(super) struct ReloadArgs {
     /// The hosts to reload, in this order [default: this host]
@@ -39,11 +40,16 @@ pub(super) struct ReloadArgs {
     /// For the private pool of a local zhit serve, you can name its socket, such as ./app.sock.
     #[arg(long, value_name = "NAME", value_parser = pool_or_socket)]
     pool: Option<String>,
-    /// Wait for trials, and exit with 3 if anything is left out or not done
+    /// Also wait for trials, and exit with 3 if anything at all is left out
     ///
-    /// Python's private pools don't count.
+    /// By default, a reload tolerates a named host without a worker, and a drained host that is off unless the reload
+    /// removed a key or a guest. It also tolerates a skipped private pool, unless that may still admit a removed guest,
+    /// or no worker was reloaded and --layout-only is absent. Python's private pools never count.
     #[arg(long)]
     strict: bool,
+    /// Succeed even if a process needs a restart, or something is left out
+    #[arg(long, overrides_with = "strict")]
+    no_strict: bool,
     /// How long to wait for each host [default: 1m]
     #[arg(long, value_name = "TIME", default_value = "1m", hide_default_value = true, value_parser = Span::read)]
     wait: Duration,
@@ -63,9 +69,12 @@ pub(super) struct DrainArgs {
     /// Drain the host even if that leaves a pool without slots
     #[arg(long)]
     force: bool,
-    /// Exit with 3 if a zhit serve keeps running, or the drain cannot be saved
-    #[arg(long)]
+    /// Exit with 3 if a zhit serve keeps running, or the drain cannot be saved [default]
+    #[arg(hide_short_help = true, long)]
     strict: bool,
+    /// Succeed even if a zhit serve keeps running, or the drain cannot be saved
+    #[arg(long, overrides_with = "strict")]
+    no_strict: bool,
     /// How long to wait for the running Hits [default: no limit]
     ///
     /// If Hits are still running after this time, the exit code is 3, and the host stays drained.
@@ -116,7 +125,11 @@ pub(super) fn reload(
         hosts: (!args.all).then_some(hosts),
         names_hosts,
         except: args.except,
-        is_strict: args.strict,
+        strictness: match (args.strict, args.no_strict) {
+            (true, _) => Strictness::Full,
+            (_, true) => Strictness::Off,
+            _ => Strictness::Default,
+        },
         layout: layout.digest(),
         is_layout_only: args.layout_only,
         wait: args.wait,
@@ -138,7 +151,7 @@ pub(super) fn drain(
 ) -> Result<Command, String> {
     let drain = DrainOptions {
         is_forced: args.force,
-        is_strict: args.strict,
+        is_strict: !args.no_strict,
         python_pools: python_pools(&place),
         wait: args.wait,
     };

@@ -58,7 +58,7 @@ pub(super) struct PingArgs {
     #[arg(long, conflicts_with_all = ["target", "vote", "wait_ready"])]
     hops: bool,
     /// With --hops: also send this request to the slot's program in each round
-    #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "hits", "vote", "wait_ready", "workers", "remote_pools"])]
+    #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "hits", "vote", "wait_ready", "workers", "remote_pools", "no_remote_pools"])]
     request: Option<OsString>,
     /// Show only this pool, on any host [default: all]
     ///
@@ -71,9 +71,12 @@ pub(super) struct PingArgs {
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
-    /// List the pools of other hosts even if the output is not a terminal
-    #[arg(long, conflicts_with_all = ["target", "hits", "vote", "hops"])]
+    /// List the pools of other hosts, in lines that begin with @ [default]
+    #[arg(hide_short_help = true, long, conflicts_with_all = ["target", "hits", "vote", "hops"])]
     remote_pools: bool,
+    /// Don't list the pools of other hosts
+    #[arg(long, overrides_with = "remote_pools", conflicts_with_all = ["target", "hits", "vote", "hops"])]
+    no_remote_pools: bool,
     /// How to print the answers [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
     format: PingFormat,
@@ -146,7 +149,7 @@ pub(super) fn options(
             workers: args.workers,
             pool: args.pool,
             socket,
-            lists_remote_pools: args.remote_pools,
+            lists_remote_pools: !args.no_remote_pools,
             format,
             ..defaults
         },
@@ -171,7 +174,7 @@ pub(super) fn defaults(place: PlaceInCluster, timing: Timing, layout: &Layout) -
         workers: None,
         pool: None,
         socket: None,
-        lists_remote_pools: false,
+        lists_remote_pools: true,
         format: Format::Text,
     }
 }

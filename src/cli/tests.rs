@@ -339,6 +339,7 @@ fn a_flag_without_its_required_flag_is_an_error() {
                 "--wait-ready 1s",
                 "--workers 2",
                 "--remote-pools",
+                "--no-remote-pools",
             ],
         ),
     ];

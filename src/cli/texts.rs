@@ -73,7 +73,7 @@ zhit reload
 Roll out a new server on all hosts, one after the other
 zhit reload --all --pool pdf --wait 5m
 Revoke a deleted guest's key on all hosts, while gamma is down
-zhit reload --all --layout-only --strict --except gamma
+zhit reload --all --layout-only --except gamma
 
 drain
 Take this host out of service and wait for its running Hits

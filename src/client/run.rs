@@ -202,9 +202,6 @@ impl Client {
                 comparison.on_message(message);
             }
         })?;
-        while let Some(warning) = self.broker.take_cluster_warning() {
-            self.say(&warning);
-        }
         self.compare_flags()?;
         if let Err(error) = self.print_replies() {
             self.driver.abandon(&mut self.broker)?;

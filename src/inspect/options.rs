@@ -150,7 +150,7 @@ pub struct PingOptions {
     pub pool: Option<String>,
     /// The socket that `--pool` names. Its private pool replaces `pool` before the command runs.
     pub socket: Option<PathBuf>,
-    /// Whether to list the pools of other hosts even if stdout is not a terminal.
+    /// Whether to list the pools of other hosts.
     pub lists_remote_pools: bool,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,

@@ -102,8 +102,7 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit,
     let result = series.run();
     if options.format == Format::Text && options.target.is_none() {
         let layout = options.place.describe_layout();
-        // A script that searches the output for a pool or a state would mistake these rows for local ones.
-        let pools = if screen.is_terminal() || options.lists_remote_pools {
+        let pools = if options.lists_remote_pools {
             other_pools::table(series.others.pongs(), &series.served_pools, screen)
         } else {
             String::new()

@@ -34,6 +34,8 @@ pub(super) struct SharedBrokers<'a> {
     /// The hosts among `clients` whose broker has been connected. `None` is this host.
     met: BTreeSet<Option<String>>,
     has_logged_others: bool,
+    /// Set once the local broker has answered, or another one has opened a Hit.
+    has_found_cluster: bool,
     /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which
     /// disables the backlog.
     pub(super) number: u64,
@@ -49,9 +51,6 @@ impl Brokers for SharedBrokers<'_> {
         let broker = &mut self.clients[at];
         // The first attempt fails if the host's runtime directory does not exist yet.
         broker.connect_to_host(host)?;
-        if let Some(warning) = broker.take_cluster_warning() {
-            warn!("{warning}");
-        }
         Ok(broker)
     }
 
@@ -75,6 +74,7 @@ impl<'a> SharedBrokers<'a> {
             counting_host: None,
             met: BTreeSet::new(),
             has_logged_others: false,
+            has_found_cluster: false,
             number: getrandom::u64().unwrap_or(0),
         };
         brokers.of(None)?;
@@ -161,7 +161,24 @@ impl<'a> SharedBrokers<'a> {
 
     /// Records a new connection to the broker of `host`. Returns whether there was an earlier one.
     pub(super) fn on_connected(&mut self, host: Option<&str>) -> bool {
+        if !self.has_found_cluster
+            && host.is_some()
+            && let Ok(broker) = self.of(host)
+        {
+            // Unlike WATCH, this question names our cluster, so a wrong layout shows before the first caller arrives.
+            let _ = broker.ask_for_hosts();
+        }
         !self.met.insert(host.map(str::to_owned))
+    }
+
+    /// Records a message from the broker of `host`.
+    pub(super) const fn on_message(&mut self, host: Option<&str>, message: &Message) {
+        self.has_found_cluster |= host.is_none() || matches!(message, Message::Opened(_));
+    }
+
+    /// Whether the listener is known to work, so that one host of another cluster must not end it.
+    pub(super) const fn has_found_cluster(&self) -> bool {
+        self.has_found_cluster
     }
 
     /// Whether any broker is connected.

@@ -271,6 +271,7 @@ impl<'a> Clients<'a> {
 
     /// Handles a message from the broker of `host` (`None` is this host). Returns the client that needs a turn.
     pub(super) fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Id> {
+        self.shared.brokers.on_message(host, &message);
         if let Some(host) = host {
             self.shared.brokers.watch.on_message(host, &message);
         }
@@ -364,6 +365,20 @@ impl<'a> Clients<'a> {
             {
                 driver.session.on_route(now);
                 self.table.set_deadline(id, Some(now));
+            }
+        }
+    }
+
+    /// Ends the Hits on a host that belongs to another cluster, before they send their requests.
+    pub(super) fn on_other_cluster(&mut self, host: Option<&str>, why: &str) {
+        for id in self.ids() {
+            if let Some(driver) = self.table.get_mut(id).and_then(CallerPhase::driver)
+                && driver.session.host() == host
+            {
+                self.shared
+                    .brokers
+                    .turn(driver, |session, outbox| session.on_other_cluster(why, outbox));
+                self.table.set_deadline(id, Some(clock::now()));
             }
         }
     }

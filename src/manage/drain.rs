@@ -79,10 +79,10 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, inquirer: &mut 
     finish(options, object, result)
 }
 
-/// The verdict of `--strict`.
+/// The verdict, unless the user passed `--no-strict`.
 fn require_complete(host: &str, last_report: &LastReport) -> Result<(), Failure> {
     if last_report.is_stored == Some(false) {
-        let why = format!("--strict does not accept a drain that {host} cannot save");
+        let why = format!("cannot save the drain on {host}; to allow that, add --no-strict");
         return Err(ExitError::with(Exit::Incomplete, why));
     }
     require_nothing_omitted(&last_report.omitted)

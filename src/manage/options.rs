@@ -32,6 +32,17 @@ impl Operation {
     }
 }
 
+/// How a reload treats whatever it has left out or not done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// It only prints notes (`--no-strict`).
+    Off,
+    /// It fails, except for the omissions of an ordinary reload.
+    Default,
+    /// It waits for trials, and fails for any omission (`--strict`).
+    Full,
+}
+
 /// The options of `zhit reload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReloadOptions {
@@ -43,8 +54,8 @@ pub struct ReloadOptions {
     pub except: Vec<String>,
     /// Replace only the servers whose settings have changed.
     pub is_layout_only: bool,
-    /// Fail if anything is left out or not done.
-    pub is_strict: bool,
+    /// Which omissions make the reload fail.
+    pub strictness: Strictness,
     /// How long to wait for each host.
     pub wait: Duration,
     /// The hash of the command's own layout.
@@ -54,7 +65,7 @@ pub struct ReloadOptions {
 impl ReloadOptions {
     /// Whether each host's new servers must pass their trials.
     pub(super) const fn waits_for_trials(&self) -> bool {
-        self.hosts.is_none() || self.is_strict
+        self.hosts.is_none() || matches!(self.strictness, Strictness::Full)
     }
 }
 

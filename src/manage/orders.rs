@@ -57,12 +57,12 @@ pub(super) fn has_worker(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| !worker.draining && (pool.is_some() || !worker.is_private))
 }
 
-/// The verdict of `--strict` on what a command left out.
+/// The verdict of a strict command on what it left out.
 pub(super) fn require_nothing_omitted(omitted: &Omitted) -> Result<(), Failure> {
     match omitted.unexcused() {
         Some(names) => Err(ExitError::with(
             Exit::Incomplete,
-            format!("--strict does not allow leaving out {names}"),
+            format!("the command is incomplete for {names}; to allow that, add --no-strict"),
         )),
         None => Ok(()),
     }
@@ -141,6 +141,10 @@ impl<'a, 'b> HostConnection<'a, 'b> {
     /// Sends these questions once, without requiring an answer to each.
     pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
         let obstacle = self.inquirer.ask(&mut inquiry, self.options.wait, true)?;
+        // Every command asks a host a question before it gives an order.
+        if let Some(why) = self.inquirer.brokers.other_cluster() {
+            return Err(self.error(Exit::Usage, why));
+        }
         match (self.inquirer.signal(), obstacle) {
             (Some(number), _) => Err(ExitError::with(Exit::of_signal(number), "")),
             (None, Some(Obstacle::Refusal(why))) => Err(self.error(Exit::Refused, &why)),

@@ -461,15 +461,29 @@ impl BrokerClient {
         self.cluster.take_warning()
     }
 
-    /// Returns the next message from the connected broker, if there is one.
+    /// Explains which other cluster this client has reached, if any.
+    pub fn other_cluster(&self) -> Option<&str> {
+        self.cluster.latest()
+    }
+
+    /// Returns the next message for a Hit from the connected broker, if there is one.
+    ///
+    /// # Errors
+    /// [`NetError::OtherCluster`] precedes each answer to OPEN from a broker of another cluster. Abandon the Hits on
+    /// that host before you read on, or they would send their requests.
     pub fn recv_from_broker(&mut self) -> Result<Option<Message>, NetError> {
-        let mut message = self.link.recv()?;
-        while message
-            .as_ref()
-            .is_some_and(|message| self.cluster.take_greeting(message))
-        {
-            message = self.link.recv()?;
+        let message = self.recv()?;
+        match &message {
+            Some(message) if self.cluster.take_greeting(message) => {
+                let why = self.cluster.latest().unwrap_or_default();
+                Err(NetError::OtherCluster(why.to_owned()))
+            }
+            _ => Ok(message),
         }
+    }
+
+    fn recv(&mut self) -> Result<Option<Message>, NetError> {
+        let message = self.link.recv()?;
         if message.is_some() {
             self.search.end();
             self.contact = Contact::Answered;
@@ -490,7 +504,10 @@ impl BrokerClient {
     /// others.
     pub fn recv_from_any_host(&mut self) -> Result<Option<HostMessage>, NetError> {
         self.note_refusal();
-        while let Some(message) = self.recv_from_broker()? {
+        while let Some(message) = self.recv()? {
+            if self.cluster.take_greeting(&message) {
+                continue;
+            }
             let host = self.other_host.as_ref().unwrap_or(&self.own_host);
             let (host, message) = match message {
                 Message::Disconnect(Disconnect::Forbidden) => {

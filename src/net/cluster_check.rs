@@ -1,7 +1,8 @@
 //! Finds out whether the brokers that a command reaches belong to the cluster in its layout.
 //!
 //! Messages for other hosts carry the cluster's name. A broker of another cluster sends GREET with its own cluster's
-//! name before it answers.
+//! name before it answers, and then serves the command all the same. The command must therefore stop by itself. It can
+//! always do so in time: its first message to another host carries no request and no order.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -17,6 +18,8 @@ pub(super) struct ClusterCheck {
     /// The other clusters that were reached.
     reached: BTreeSet<String>,
     warnings: VecDeque<String>,
+    /// Explains the latest greeting.
+    latest: Option<String>,
 }
 
 impl ClusterCheck {
@@ -25,6 +28,7 @@ impl ClusterCheck {
             own: own.to_owned(),
             reached: BTreeSet::new(),
             warnings: VecDeque::new(),
+            latest: None,
         }
     }
 
@@ -64,14 +68,20 @@ impl ClusterCheck {
     }
 
     fn on_reached(&mut self, host: &str, cluster: &str) {
+        let own = &self.own;
+        let other = one_line(cluster);
+        let why = format!(
+            "reached host {host} of cluster {other}, but your layout is for cluster {own}; if these are different clusters, give \
+             each its own ports, otherwise set cluster: {other} in your layout"
+        );
         if self.reached.len() < WARNINGS_MAX && self.reached.insert(cluster.to_owned()) {
-            let own = &self.own;
-            let other = one_line(cluster);
-            self.warnings.push_back(format!(
-                "reached host {host} of cluster {other}, but your layout is for cluster {own}; if these are different clusters, give \
-                 each its own ports, otherwise set cluster: {other} in your layout"
-            ));
+            self.warnings.push_back(why.clone());
         }
+        self.latest = Some(why);
+    }
+
+    pub(super) fn latest(&self) -> Option<&str> {
+        self.latest.as_deref()
     }
 
     pub(super) fn take_warning(&mut self) -> Option<String> {

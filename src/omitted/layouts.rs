@@ -69,6 +69,11 @@ impl Layouts {
         !self.removed_by(&before, &after).is_empty()
     }
 
+    /// Whether the reload has removed a key or a guest on any host.
+    pub(crate) fn has_revoked(&self) -> bool {
+        !self.removed().is_empty()
+    }
+
     /// A guest that has a key everywhere is tracked by that key alone, so renaming it revokes nothing.
     fn removed_by(&self, before: &LayoutDigest, after: &LayoutDigest) -> Vec<Credential<'_>> {
         let (Some(before), Some(after)) = (self.admitted.get(before), self.admitted.get(after)) else {
@@ -144,7 +149,7 @@ impl Layouts {
                 let hosts = names(&group);
                 let why = format!(
                     "{} still {work} on {}, although this reload removed {it} on {}; copy the new layout to {1}, and reload \
-                     again with --strict",
+                     again",
                     what.join(" and "),
                     fold(&hosts),
                     fold(&removers)

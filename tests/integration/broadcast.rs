@@ -212,7 +212,7 @@ fn a_hit_handler_may_broadcast_but_a_broadcast_handler_may_not() {
     ];
     let mut serving = host.zhit(&by_hit).start();
     host.wait_for_slots(2);
-    host.client(&["--pool", "asks", "x"])
+    host.client(&["--pool", "asks", "stats"])
         .run()
         .code(0)
         .says("expected 1 = 1 ok");
@@ -490,4 +490,27 @@ fn worker_of_pool(host: &Host, pool: &str, script: &str) -> Process {
     ]
     .concat();
     host.zhit(&all).start()
+}
+
+#[test]
+fn json_has_the_exact_bytes_of_output_that_is_not_utf8() {
+    let host = Host::serving(1, &["--on-broadcast", r"printf 'men\374\n\nmenü'"]);
+    let objects = |flags: &[&str]| -> Vec<serde_json::Value> {
+        let words = [&["broadcast", "--format", "jsonl", "x"], flags].concat();
+        let text = host.zhit(&words).run().code(0).text();
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    };
+    let member = &objects(&[])[0];
+    assert_eq!(member.get("reply"), Some(&serde_json::Value::Null));
+    assert_eq!(member["reply_hex"], "6d656efc0a0a6d656ec3bc");
+    let streamed = objects(&["--stream"]);
+    let lines = streamed.iter().filter(|object| object["kind"] == "line");
+    let lines: Vec<_> = lines
+        .map(|line| (line["text"].as_str(), line["text_hex"].as_str()))
+        .collect();
+    assert_eq!(
+        lines,
+        [(None, Some("6d656efc")), (Some(""), None), (Some("menü"), None)]
+    );
+    host.stop();
 }

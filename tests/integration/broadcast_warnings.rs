@@ -18,19 +18,17 @@ fn the_stderr_of_a_command_that_succeeds_is_shown() {
 }
 
 #[test]
-fn a_worker_without_a_command_says_that_it_has_not_run_the_request() {
+fn a_worker_without_a_command_fails_unless_the_request_is_a_roll_call() {
     let host = Host::serving(1, &[]);
-    let reload = host.zhit(&["broadcast", "reload"]).run().code(0);
+    let reload = host.zhit(&["broadcast", "--no-strict", "reload"]).run().code(0);
     reload
         .says("alpha/w1: sent statistics instead of running the request")
-        .says("1 worker had no command, and did not run the request; to count that as a failure, use --strict\nexpected 1 = 1 ok");
-    let strict = host.zhit(&["broadcast", "--strict", "--json", "reload"]).run().code(1);
+        .says("1 worker had no command, and did not run the request\nexpected 1 = 1 ok");
+    let strict = host.zhit(&["broadcast", "--json", "reload"]).run().code(1);
     let json = strict.says("expected 1 = 0 ok + 1 failed").text();
     assert!(json.contains(r#""without_command":1"#), "{json}");
-    host.zhit(&["broadcast", "--strict", ""]).run().code(0);
-    let stats = host
-        .zhit(&["broadcast", "--strict", "--format", "jsonl"])
-        .stdin("stats\n");
+    host.zhit(&["broadcast", ""]).run().code(0);
+    let stats = host.zhit(&["broadcast", "--format", "jsonl"]).stdin("stats\n");
     let json = stats.run().code(0).text();
     assert!(json.contains(r#""warning":null"#), "{json}");
     host.stop();

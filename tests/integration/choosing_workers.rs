@@ -38,7 +38,7 @@ fn padded_ranges_select_and_fold_hosts() {
         ended.wrote("node[01-02]/w1 (2)\n  hi\n");
     }
     run(&["--to", "node[03-05]", "true"])
-        .code(0)
+        .code(3)
         .says("--to node[03-05] matches node3/w1, because ranges ignore leading zeros")
         .says("not asked: node[04-05], which --to names")
         .says("expected 2 = 2 ok");
@@ -127,11 +127,27 @@ fn a_dry_run_lists_the_workers_and_runs_nothing() {
 }
 
 #[test]
-fn an_except_that_matches_nothing_is_reported_before_the_command_finishes() {
+fn an_except_that_can_never_match_is_refused() {
+    let host = Host::serving(1, &["--on-broadcast", "touch $ROOM/ran"]);
+    for (pattern, why) in [
+        ("alfa*", "it matches no host; known hosts: alpha"),
+        ("alpha[1-3]/w1", "it matches no host"),
+        ("alpha/1", "workers are called w1"),
+        ("*/default", "workers are called w1"),
+    ] {
+        let start = host.zhit(&["broadcast", "--no-strict", "--except", pattern, "x"]);
+        let ended = start.env("ZHIT_LOG", "error").run().code(2);
+        ended.says(&format!("cannot use --except {pattern}: {why}"));
+    }
+    assert!(!host.room().join("ran").exists());
+    host.stop();
+}
+
+#[test]
+fn an_except_for_a_worker_that_is_gone_is_reported_before_the_command_finishes() {
     let host = Host::serving(1, &["--on-broadcast", "sh"]);
     let script = format!("until test -e {}/go; do sleep 0.05; done", host.room().display());
-    let mut running = host.zhit(&["broadcast", "--except", "alfa*,alpha/w9", &script]).start();
-    running.wait_for_stderr("--except alfa* matches no host");
+    let mut running = host.zhit(&["broadcast", "--except", "alpha/w9", &script]).start();
     running.wait_for_stderr("--except alpha/w9 matches no worker of pool default");
     host.make_file("go");
     running.wait().code(0);

@@ -1,7 +1,6 @@
 //! The messages that explain a surprise: a mistaken `--host`, a long broadcast, a foreign deadline, a skipped reload.
 
 use std::fs;
-use std::io::Write as _;
 
 use rustix::process::Signal;
 use support::cluster::Cluster;
@@ -54,49 +53,32 @@ fn a_host_flag_that_names_a_machine_without_an_address_gets_no_hint() {
     cluster.stop();
 }
 
-#[test(wide("real time"))]
-fn a_typed_broadcast_with_a_mistaken_host_flag_can_be_cancelled() {
-    const OFFER: &str = "press Ctrl-C to cancel";
+#[test(wide("CPU time"))]
+fn a_broadcast_with_a_host_flag_that_names_another_machine_is_refused() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     for host in &mut cluster.hosts {
         host.start_worker(&["--on-broadcast", "cat >>$ROOM/ran"]);
         host.wait_for_slots(1);
     }
-    let alpha = &cluster.hosts[0];
-    let typed = |words: &str| {
-        let command = format!("exec zhit broadcast --patience {NEVER} {words}");
-        let script = alpha.run_program("script", &["-qec", &command, "/dev/null"]);
-        script.hold_stdin().start()
+    let [alpha, beta] = &cluster.hosts[..] else {
+        unreachable!()
     };
-    let mut mistake = typed("--host beta a");
-    mistake.wait_for_line(OFFER);
-    mistake.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
-    let shown = mistake.wait().code(130).text();
-    assert!(
-        shown.contains("use --to beta") && shown.contains("no worker was asked"),
-        "{shown}"
-    );
-    // The timeout begins after the wait.
-    let shown = typed("--host beta --timeout 4s b").wait().code(0).text();
-    assert!(shown.contains(OFFER), "{shown}");
-    for words in [
-        "--host beta --dry-run",
-        "--host beta --cancel 0123456789abcdef0123456789abcdef",
-        "--host beta --to beta c",
-        "--host beta d </dev/null",
-        "--host beta e 2>$ROOM/stderr",
-        "--host laptop f",
-    ] {
-        let shown = typed(words).wait().code(0).text();
-        assert!(!shown.contains(OFFER), "{words}: {shown}");
+    let desk = Host::of_cluster("desk", &cluster.layout, None);
+    let broadcast = |from: &Host, words: &[&str]| from.zhit(&[&["broadcast", "--patience", NEVER], words].concat());
+    for from in [alpha, &desk] {
+        for word in ["a", "--dry-run"] {
+            let mistake = broadcast(from, &["--host", "beta", word]).env("ZHIT_LOG", "error");
+            mistake.run().code(2).says("use --to beta");
+        }
     }
-    assert!(!alpha.wait_for_file("stderr").contains(OFFER));
-    // A machine without a broker may really be beta.
-    let command = format!("ZHIT_HOST=laptop exec zhit broadcast --patience {NEVER} --host beta g");
-    let script = alpha.run_program("script", &["-qec", &command, "/dev/null"]);
-    let shown = script.hold_stdin().start().wait().code(0).text();
-    assert!(!shown.contains(OFFER), "{shown}");
-    assert_eq!(fs::read_to_string(alpha.room().join("ran")).unwrap(), "bdefg");
+    broadcast(&desk, &["--host", "beta", "--to", "beta", "b"]).run().code(0);
+    broadcast(&desk, &["--host", "laptop", "c"]).run().code(0);
+    broadcast(&desk, &["d"]).env("ZHIT_HOST", "beta").run().code(0);
+    // This machine runs beta's broker.
+    let own = broadcast(beta, &["--host", "beta", "e"]).env("ZHIT_HOST", "alpha");
+    own.run().code(0);
+    let ran = [alpha, beta].map(|host| fs::read_to_string(host.room().join("ran")).unwrap());
+    assert_eq!(ran, ["cde", "bcde"]);
     cluster.stop();
 }
 

@@ -157,7 +157,10 @@ fn add_keys_of_listener(keys: &mut Keys) {
 fn add_keys_of_running_broadcast(keys: &mut Keys) {
     let host = Host::serving(
         1,
-        &["--on-broadcast", "echo x; until [ -e $ROOM/go ]; do sleep 0.01; done"],
+        &[
+            "--on-broadcast",
+            "printf 'x\\n\\374\\n'; until [ -e $ROOM/go ]; do sleep 0.01; done",
+        ],
     );
     let stream = host.zhit(&["broadcast", "--stream", "--format", "jsonl", "x"]).start();
     host.wait_for("the broadcast", |pong| pong.has_broadcasts);
@@ -170,6 +173,7 @@ fn add_keys_of_running_broadcast(keys: &mut Keys) {
     keys.add("ping", &ping);
     host.make_file("go");
     keys.add("broadcast", &stream.wait().code(0));
+    keys.add("broadcast", &host.zhit(&["broadcast", "--json", "x"]).run().code(0));
     let call = ["broadcast", "--format", "jsonl", "--call", "x"];
     keys.add("broadcast", &host.zhit(&call).run().code(1));
     host.stop();

@@ -1,6 +1,7 @@
 //! `zhit broadcast` and `zhit ping` across several hosts, each with its own runtime directory and loopback address.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -533,25 +534,39 @@ fn a_broker_survives_idle_connections_to_its_port() {
 
 /// The layout is a copy with a new cluster name, but its addresses still point to the original cluster.
 #[test(wide("CPU time"))]
-fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
-    let cluster = serving(&["alpha", "beta"], 1, "cat");
+fn commands_that_reach_another_cluster_are_refused_before_anything_runs() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    for host in &mut cluster.hosts {
+        host.start_worker(&["--on-broadcast", "touch $ROOM/ran", "--", "sh", "-c", "touch $ROOM/ran"]);
+        host.wait_for_slots(1);
+    }
+    cluster.wait_until_connected();
     let copy = cluster.layout.with_file_name("copy.yaml");
     let original = fs::read_to_string(&cluster.layout).expect("a layout");
     fs::write(&copy, original.replace("cluster: default", "cluster: staging")).expect("a layout");
     let guest = Host::of_cluster("laptop", &copy, None);
-    let commands: [&[&str]; 6] = [
-        &["client", "--on", "alpha", "hello"],
-        &["broadcast", "--patience", NEVER, "--to", "alpha/*", "x"],
-        &["ping", "alpha"],
-        &["reload", "alpha"],
-        &["drain", "alpha", "--force"],
-        &["resume", "alpha"],
+    let socket = guest.room().join("app.sock");
+    cluster.hosts[1].zhit(&["drain"]).run().code(0);
+    let commands: [(&[&str], i32); 9] = [
+        (&["client", "--on", "alpha", "hello"], 2),
+        (&["client", "--wait", NEVER, "hello"], 2),
+        (&["listen", socket.to_str().expect("a path")], 2),
+        (&["broadcast", "--patience", NEVER, "--no-strict", "x"], 2),
+        (&["reload", "alpha"], 2),
+        (&["reload", "--all"], 2),
+        (&["drain", "alpha", "--force"], 2),
+        (&["resume", "beta"], 2),
+        (&["ping", "alpha"], 0),
     ];
-    for command in commands {
-        let ended = guest.zhit(command).run().code(0);
+    for (command, code) in commands {
+        let ended = guest.zhit(command).env("ZHIT_LOG", "error").run().code(code);
         let ended = ended.says(" of cluster default, but your layout is for cluster staging; ");
-        let warnings = ended.stderr_without_slow_notes().matches("your layout is for").count();
-        assert_eq!(warnings, 1, "{command:?}");
+        assert_eq!(ended.stderr.matches("your layout is for").count(), 1, "{command:?}");
+    }
+    for (host, is_drained) in cluster.hosts.iter().zip([false, true]) {
+        assert!(!host.room().join("ran").exists());
+        let state = host.pong_now().and_then(|pong| pong.state).expect("a state");
+        assert_eq!(state.drain.is_some(), is_drained);
     }
     let logged = "belongs to cluster staging, but is connected to this broker of cluster default";
     eventually("the broker's warning", || {
@@ -564,6 +579,40 @@ fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
         .code(0)
         .quiet();
     cluster.stop();
+}
+
+#[test(wide("CPU time"))]
+fn a_listener_whose_own_broker_runs_fails_only_the_hits_that_reach_another_cluster() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let beta = &mut cluster.hosts[1];
+    beta.start_worker(&["--", "sh", "-c", "touch $ROOM/ran"]);
+    beta.wait_for_slots(1);
+    let copy = cluster.layout.with_file_name("copy.yaml");
+    let original = fs::read_to_string(&cluster.layout).expect("a layout");
+    fs::write(&copy, original.replace("cluster: default", "cluster: staging")).expect("a layout");
+    let alpha = Host::of_cluster("alpha", &copy, None);
+    let mut broker = alpha.zhit(&["broker"]).start();
+    let socket = alpha.room().join("app.sock");
+    let path = socket.to_str().expect("a path");
+    let mut listener = alpha.zhit(&["listen", path, "--wait", NEVER]).start();
+    eventually("the listener's heartbeat", || {
+        let reloaded = alpha.zhit(&["reload"]).run().text();
+        reloaded.contains("alpha/listener").then_some(())
+    });
+    for _ in 0..2 {
+        let mut caller = UnixStream::connect(&socket).expect("a connection");
+        caller.write_all(b"E\0\0\0\x01x").expect("a request");
+        let mut answer = Vec::new();
+        // The listener may close the connection with the request unread.
+        let _ = caller.read_to_end(&mut answer);
+        let answer = String::from_utf8_lossy(&answer);
+        assert!(answer.contains("your layout is for cluster staging"), "{answer}");
+    }
+    assert!(!cluster.hosts[1].room().join("ran").exists());
+    assert!(listener.is_running() && broker.is_running());
+    listener.end_by(Signal::TERM).code(0);
+    broker.end_by(Signal::TERM).code(0);
+    cluster.hosts.remove(1).stop();
 }
 
 /// The timing is tested in `core/src/broker/mesh/tests/backoff.rs`.

@@ -194,7 +194,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
     let lines = format!(
         "alpha/broker: done\nalpha/w1 (default): needs a restart: slots 3 (now 2); or start a second worker, which gets the new size\nalpha/{name} (default): done\n"
     );
-    alpha.zhit(&["reload"]).run().code(0).wrote(&lines);
+    alpha.zhit(&["reload"]).run().code(3).wrote(&lines);
     assert_eq!([ask(alpha, &[]), ask(beta, &[])], ["alpha 2", "beta"]);
     assert!(listener.is_running());
     eventually("a note about beta", || {

@@ -124,7 +124,7 @@ fn a_quiet_broadcast_reports_only_problems_and_names_are_optional() {
             .code(1)
             .says("alpha/w1 failed: exit 3")
             .says("expected 1 = 0 ok + 1 failed");
-        broadcast("-q --to alpha,beta true").code(0).says("not asked: beta");
+        broadcast("-q --to alpha,beta true").code(3).says("not asked: beta");
     }
     cluster.stop();
 }

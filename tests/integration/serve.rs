@@ -273,7 +273,10 @@ fn other_hosts_can_reach_the_server_only_if_it_has_a_named_pool() {
     assert!(ask(alpha, private).starts_with("process 1"));
     assert!(ask(beta, "open").starts_with("process 2"));
     beta.client(&["--pool", private, "--wait", AMPLE, "N"]).run().code(5);
-    for command in [&["ping", "alpha"][..], &["broadcast", "--all", "--to", "alpha", "x"]] {
+    for command in [
+        &["ping", "alpha"][..],
+        &["broadcast", "--all", "--to", "alpha", "--no-strict", "x"],
+    ] {
         let seen = beta.zhit(command).run().code(0).text();
         assert!(seen.contains("w2") && !seen.contains("w1"), "{seen}");
     }

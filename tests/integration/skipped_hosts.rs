@@ -44,16 +44,16 @@ fn a_broadcast_names_what_it_has_not_asked_before_its_last_line() {
     let gamma = "not asked: gamma, where no worker of pool default runs\n";
     assert_eq!(notes("", "2 = 2 ok"), gamma);
     assert_eq!(
-        notes("--format json --to alpha,gamma", "1 = 1 ok"),
+        notes("--format json --to alpha,gamma --expect 1", "1 = 1 ok"),
         gamma.replace('\n', "; start one there\n")
     );
     assert_eq!(notes("--to alpha --to 'b*/w1'", "2 = 2 ok"), "");
     assert_eq!(
-        notes("--to 'alpha/w[1-3],beta/w7,z*'", "1 = 1 ok"),
+        notes("--to 'alpha/w[1-3],beta/w7,z*' --no-strict", "1 = 1 ok"),
         "not asked: alpha/w[2-3],beta/w7,z*, which --to names, because there is no such worker of pool default; start it, or correct --to\n"
     );
     assert_eq!(notes("--to 'alpha/w[1-99999999999]'", "1 = 1 ok"), "");
-    assert!(notes("--host beta", "2 = 2 ok").contains("to ask only beta, use --to beta\n"));
+    assert!(notes("--host laptop", "2 = 2 ok").contains("to ask only laptop, use --to laptop\n"));
     assert_eq!(notes("--host alpha", "2 = 2 ok"), gamma);
     cluster.stop();
 }
@@ -63,10 +63,15 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     let cluster = cluster();
     let alpha = &cluster.hosts[0];
     let without_layout = |command: &str| sh(alpha, &format!("ZHIT_LAYOUT= zhit {command}"));
-    for command in ["broadcast x", "ping", "ping --hits"] {
-        let ended = without_layout(command)
-            .code(0)
-            .says("not asked: beta,gamma, which only the layout of the broker on alpha lists");
+    // A strict broadcast waits for gamma to say that it has no worker.
+    for (command, code, hosts) in [
+        ("broadcast x", 3, "beta"),
+        ("broadcast x --no-strict", 0, "beta,gamma"),
+        ("ping", 0, "beta,gamma"),
+        ("ping --hits", 0, "beta,gamma"),
+    ] {
+        let note = format!("not asked: {hosts}, which only the layout of the broker on alpha lists");
+        let ended = without_layout(command).code(code).says(&note);
         let flags = between(&ended.stderr, "; use ", "\n");
         without_layout(&format!("{flags} broadcast x"))
             .code(0)
@@ -81,7 +86,7 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     fs::write(&file, old.join("\n")).unwrap();
     let lap = Host::of_cluster("lap", &file, None);
     sh(&lap, "zhit broadcast --to '*a' x")
-        .code(0)
+        .code(3)
         .says("not asked: beta, which only the layout of the broker on");
     cluster.stop();
 }

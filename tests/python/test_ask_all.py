@@ -79,6 +79,13 @@ def test_a_binary_without_the_flag_for_calls_still_asks(site):
     equal(user("list(pool.ask_all('ask', '7').results.values())"), [7])
 
 
+def test_a_reply_that_is_not_utf8_fails_its_worker_and_keeps_the_earlier_answers(site):
+    user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
+    site.worker("--pool", "probes", "--on-broadcast", r"printf '7 YQ==\n\374\n'")
+    ask = "sys.modules['zhit._caller.broadcasts'].ask_all('probes', b'x', bytes)"
+    equal(user(f"[(got.results, list(got.failed)) for got in [{ask}]]"), [({"alpha/w1/7": b"YQ=="}, ["alpha/w1"])])
+
+
 def stick_one_server(site):
     """Returns a user, and an expression that counts results and hung servers. Two broadcasts have waited in vain."""
     user = User(site, "'probe:Probe', processes=2")

@@ -127,7 +127,7 @@ const CASES: &[Case] = &[
         "(pdf): done\nbeta/",
     ),
     ends(
-        "zhit reload --all --layout-only --strict --except gamma",
+        "zhit reload --all --layout-only --except gamma",
         GAMMA_IS_DOWN,
         "alpha/broker: done",
     ),

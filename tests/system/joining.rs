@@ -230,7 +230,7 @@ fn hosts_join_and_leave_as_the_name_server_lists_them() {
 
     // A host that still responds stays in the cluster, whatever the name server says.
     let ask_all = || {
-        zhit(0, &["broadcast", "--all", "x"])
+        zhit(0, &["broadcast", "--all", "stats"])
             .run()
             .code(0)
             .says("expected 3 = 3 ok in ")

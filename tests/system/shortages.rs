@@ -291,7 +291,7 @@ fn a_host_with_a_full_disk_can_be_drained() {
     let [fill, free] = site.scripts(Shortage::Disk);
     site.inside(&fill);
     assert_eq!(site.round().len(), 1);
-    let drained = site.alpha().zhit(&["drain"]).run().code(0);
+    let drained = site.alpha().zhit(&["drain"]).run().code(3);
     drained
         .says("a broker restart would undo it")
         .says("No space left on device");

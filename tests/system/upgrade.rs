@@ -51,6 +51,8 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
         upgrade(an_old_operator_reloads_and_drains_a_new_host),
+        upgrade(orders_to_an_old_host_have_their_effect_or_fail),
+        upgrade(an_old_host_of_another_cluster_runs_nothing),
         upgrade(either_release_cancels_a_broadcast_on_the_other),
         upgrade(hits_on_an_old_host_can_be_listed_and_closed_by_id),
         prepared(
@@ -228,6 +230,80 @@ fn beta_reloads_and_drains(programs: [&str; 2]) {
         assert_all_replies(clients(host, &large()), &large());
     }
     assert_each_ran_once(&notes(alpha), 2 * CLIENTS, &large());
+    cluster.stop();
+}
+
+fn orders_to_an_old_host_have_their_effect_or_fail(old: &str) {
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
+    let hosts = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
+    let layout = cluster.layout.clone();
+    let set_slots = |slots: u32| {
+        let pools = format!(
+            "pools: {{default: {{handler: {{server: ['{}']}}, slots: {slots}}}}}\n",
+            server()
+        );
+        fs::write(&layout, format!("{hosts}{pools}")).expect("cannot write the layout");
+    };
+    set_slots(SLOTS);
+    cluster.hosts[0].start_broker(&[]);
+    cluster.hosts[1].install(old);
+    cluster.hosts[1].start_worker(&[]);
+    cluster.hosts[1].wait_for_slots(SLOTS);
+    let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
+    let run = |line: &str| alpha.zhit(&line.split(' ').collect::<Vec<_>>()).run();
+    let fails_by_default = |line: &str, code: i32, why: &str| {
+        run(line).code(code).says(why);
+        run(&format!("{line} --no-strict")).code(0);
+    };
+
+    run("ping --wait-ready 2m --workers 1").code(0);
+    run("broadcast stats").code(0);
+    fails_by_default("broadcast flush", 1, "1 worker had no command");
+    fails_by_default("broadcast --to beta/w[1-2] stats", 3, "cannot ask beta/w2");
+    run("broadcast --except beta/1 stats").code(2);
+    run("broadcast --host beta stats").code(2);
+
+    let text = run("reload alpha beta").code(0).text();
+    assert!(text.contains("beta/w1 (default): on trial"), "{text}");
+    set_slots(SLOTS + 1);
+    fails_by_default("reload beta", 3, "without restarting beta/w1");
+
+    let socket = beta.room().join("app.sock");
+    let serve = beta.zhit(&["serve", "--listen"]).arg(&socket).arg("--").arg(server());
+    let mut serve = serve.start();
+    serve.wait_for_stderr("ready on");
+    fails_by_default("drain beta --force", 3, "the private pool");
+    serve.end_by(Signal::TERM).code(0);
+    cluster.stop();
+}
+
+/// Brokers serve commands of any cluster, and only tell them the name.
+fn an_old_host_of_another_cluster_runs_nothing(old: &str) {
+    let mut cluster = Cluster::new(&["alpha"]).with_default_timing();
+    let alpha = &mut cluster.hosts[0];
+    alpha.install(old);
+    alpha.start_worker(&["--on-broadcast", NOTES, "--", "sh", "-c", NOTES]);
+    alpha.wait_for_slots(1);
+    let copy = cluster.layout.with_file_name("copy.yaml");
+    let original = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
+    fs::write(&copy, original.replace("cluster: default", "cluster: staging")).expect("cannot write the layout");
+    let laptop = Host::of_cluster("laptop", &copy, None);
+    let listen = format!("listen {}", laptop.room().join("app.sock").display());
+    for line in [
+        "client x",
+        "broadcast x",
+        "reload --all",
+        "resume alpha",
+        "drain alpha --force",
+        &listen,
+    ] {
+        let ended = laptop.zhit(&line.split(' ').collect::<Vec<_>>()).run();
+        ended.code(2).says("your layout is for cluster staging");
+    }
+    assert_eq!(notes(alpha), [""; 0]);
+    alpha.wait_for("a free slot", |pong| pong.workers[0].busy == 0);
+    let state = alpha.pong_now().and_then(|pong| pong.state).expect("a state");
+    assert!(state.drain.is_none());
     cluster.stop();
 }
 

@@ -226,6 +226,27 @@ impl Glob {
         matches(&self.host, host, Widths::Any)
     }
 
+    /// Whether the part after the slash matches the name of any worker that could exist: `w` and a number from 1.
+    pub fn can_match_worker(&self) -> bool {
+        // How much of such a name the elements so far can have matched. A range takes all remaining digits.
+        let (mut nothing, mut letter, mut digits, mut whole) = (true, false, false, false);
+        for part in &self.worker {
+            (nothing, letter, digits, whole) = match part {
+                Part::AnyText => (nothing, nothing || letter, nothing || letter || digits, whole),
+                Part::AnyChar => (false, nothing, letter || digits, false),
+                Part::Char('w') => (false, nothing, false, false),
+                Part::Char('0') => (false, false, digits, false),
+                Part::Char('1'..='9') => (false, false, letter || digits, false),
+                Part::Char(_) => return false,
+                Part::Number(ranges) => {
+                    let is_positive = ranges.iter().any(|range| *range.numbers.end() > 0);
+                    (false, false, false, digits || (letter && is_positive))
+                }
+            };
+        }
+        digits || whole
+    }
+
     /// The host, if the pattern names exactly one.
     pub fn single_host(&self) -> Option<String> {
         let parts = self.host.iter().map(|part| match part {

@@ -305,6 +305,7 @@ fn lost(why: &Lost, zhit: &str) -> String {
             format!("cannot confirm that the program finished its work at the end of the Hit: {cause}")
         }
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
+        Lost::OtherCluster(why) => why.clone(),
         Lost::NoDirect(None) => {
             "this client cannot connect to its slot, and --route direct allows no other route".to_owned()
         }

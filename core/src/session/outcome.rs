@@ -85,6 +85,8 @@ pub enum Lost {
     ExitUnknown(Option<ClosedReason>),
     /// The slot broke the protocol.
     Violation(String),
+    /// The host belongs to another cluster, as this text explains.
+    OtherCluster(String),
     /// The client may only use the direct route, and the slot's socket did not answer for this long. `None` means that
     /// the slot has no socket that this client can reach.
     NoDirect(Option<Duration>),

@@ -53,7 +53,7 @@ pub(crate) struct Inquirer<'a> {
     target_host: String,
     /// Whether the command shows all hosts, and therefore needs to learn about hosts that are missing from its layout.
     pub(crate) shows_all_hosts: bool,
-    /// False for shell completions, which must print nothing but names.
+    /// Whether to print a note if a broker of another cluster answers. Shell completions must print nothing but names.
     pub(crate) warns_of_cluster: bool,
     steps: InquirySteps,
 }

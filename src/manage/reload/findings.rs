@@ -6,12 +6,12 @@ use zhit_core::Exit;
 use zhit_core::protocol::mesh::LayoutDigest;
 use zhit_core::protocol::message::{Inventory, Outcome, Pong, PrivatePool, Reloaded};
 
-use super::report::Report;
+use super::report::{Report, is_worker};
 use crate::inspect::PingOptions;
 use crate::inspect::query::troubles::listener_notes;
 use crate::layout::{Tracker, read_file};
-use crate::manage::ReloadOptions;
 use crate::manage::orders::{HostConnection, has_worker, private_pools, require_nothing_omitted};
+use crate::manage::{ReloadOptions, Strictness};
 use crate::omitted::{Layouts, OldKeys, Omitted, What};
 use crate::runtime::{RuntimePath, layout_of_broker};
 use crate::term::exit::{ExitError, Failure};
@@ -26,8 +26,11 @@ pub(super) struct Findings<'a> {
     layouts: Layouts,
     /// The reloaded hosts that have no worker, or none of `--pool`.
     without_worker: Vec<String>,
-    /// The processes whose outcome is not "done", such as `alpha/w1`.
-    not_done: Vec<String>,
+    /// The processes that need a restart, such as `alpha/w1`.
+    to_restart: Vec<String>,
+    /// The skipped private pools that cannot admit a removed guest.
+    skipped_pools: Omitted,
+    has_reloaded_worker: bool,
     /// Whether `--pool` names a private pool on one of the reloaded hosts.
     is_pool_private: bool,
     /// The hosts that a reloaded broker knows but this command does not, each group with the first such broker's note.
@@ -49,7 +52,9 @@ impl<'a> Findings<'a> {
             omitted: Omitted::default(),
             layouts: Layouts::default(),
             without_worker: Vec::new(),
-            not_done: Vec::new(),
+            to_restart: Vec::new(),
+            skipped_pools: Omitted::default(),
+            has_reloaded_worker: false,
             is_pool_private: false,
             unknown_hosts: Omitted::default(),
         }
@@ -112,9 +117,10 @@ impl<'a> Findings<'a> {
         if !has_worker(&pong, pool) {
             self.without_worker.push(host.name.to_owned());
         }
-        let not_done = processes.iter().filter(|process| process.outcome != Outcome::Done);
-        self.not_done
-            .extend(not_done.map(|process| format!("{}/{}", host.name, process.process)));
+        self.has_reloaded_worker |= processes.iter().any(is_worker);
+        let to_restart = processes.iter().filter(|process| needs_restart(process, &pong));
+        self.to_restart
+            .extend(to_restart.map(|process| format!("{}/{}", host.name, process.process)));
         // A process that has refused its file already fails the reload, with a better explanation.
         let has_read = |process: &Reloaded| !matches!(process.outcome, Outcome::Refused | Outcome::Pending);
         if host.is_here() && processes.iter().all(has_read) {
@@ -178,9 +184,12 @@ impl<'a> Findings<'a> {
             None => !self.reload.is_layout_only || private.admits_guests,
         };
         if is_meant && !processes.iter().any(|process| process.pool == private.pool) {
-            self.omitted.add_unreloaded_pool(private, host.name, host.is_here());
             if private.admits_guests {
+                self.omitted.add_unreloaded_pool(private, host.name, host.is_here());
                 report.doubt_keys(&[host.name.to_owned()]);
+            } else {
+                self.skipped_pools
+                    .add_unreloaded_pool(private, host.name, host.is_here());
             }
         }
     }
@@ -205,34 +214,49 @@ impl<'a> Findings<'a> {
 
     /// Called if the reload has reached all these hosts, because until then another one may still have a worker.
     pub(super) fn on_all_reloaded(&mut self, hosts: &[String]) {
+        let mut idle = Omitted::default();
         match self.options.pool.as_deref() {
-            Some(pool) if self.without_worker == hosts => self.omitted.add_pool_without_worker(pool, hosts),
+            Some(pool) if self.without_worker == hosts => idle.add_pool_without_worker(pool, hosts),
             pool if self.reload.names_hosts => {
-                self.omitted
-                    .add_hosts_without_worker("no handler was reloaded", &self.without_worker, pool);
+                idle.add_hosts_without_worker("no handler was reloaded", &self.without_worker, pool);
             }
             _ => {}
         }
+        // A named host may run only a broker or listeners.
+        self.add_ordinary(idle, self.reload.names_hosts);
+    }
+
+    /// Adds omissions that make only a typed `--strict` fail, provided that they are harmless in this reload.
+    fn add_ordinary(&mut self, omitted: Omitted, is_harmless: bool) {
+        let is_excused = is_harmless && self.reload.strictness != Strictness::Full;
+        self.omitted.append(omitted.excused_if(is_excused));
     }
 
     /// Compares the hosts, and tells `report` where old keys may work. `has_keys` is set if the cluster uses keys.
     pub(super) fn conclude(mut self, has_keys: bool, report: &mut Report) -> Conclusion {
+        // If no other worker was reloaded, the user must have meant the private pools.
+        let skipped_pools = std::mem::take(&mut self.skipped_pools);
+        self.add_ordinary(skipped_pools, self.has_reloaded_worker || self.reload.is_layout_only);
         // No other host can have a worker of a private pool.
         if !self.is_pool_private {
-            self.omitted.append(self.unknown_hosts);
-            self.omitted.add_hosts_that_are_off(&report.drained());
+            self.omitted.append(std::mem::take(&mut self.unknown_hosts));
+            let mut off = Omitted::default();
+            off.add_hosts_that_are_off(&report.drained());
+            self.add_ordinary(off, !self.layouts.has_revoked());
         }
         let OldKeys { certain, possible } = self.layouts.compare(has_keys, &mut self.omitted);
         report.doubt_keys(&certain);
         report.doubt_keys(&possible);
         let incomplete = |why: String| Err(ExitError::with(Exit::Incomplete, why));
-        // Even a key that only some hosts have removed is no error by default: a guest may be meant to keep the others.
-        let verdict = if !self.reload.is_strict {
+        let verdict = if self.reload.strictness == Strictness::Off {
             Ok(())
         } else if !certain.is_empty() {
             incomplete(format!("the revocation has missed {}", fold(&certain)))
-        } else if !self.not_done.is_empty() {
-            incomplete(format!("--strict requires \"done\" from {}", fold(&self.not_done)))
+        } else if !self.to_restart.is_empty() {
+            incomplete(format!(
+                "cannot apply the whole layout without restarting {}; to allow that, add --no-strict",
+                fold(&self.to_restart)
+            ))
         } else {
             require_nothing_omitted(&self.omitted)
         };
@@ -241,4 +265,11 @@ impl<'a> Findings<'a> {
             verdict,
         }
     }
+}
+
+/// A process that is on trial may need a restart too, which only its host's `pong` shows.
+fn needs_restart(process: &Reloaded, pong: &Pong) -> bool {
+    let mut remarks = pong.state.iter().flat_map(|state| &state.remarks);
+    process.outcome == Outcome::NeedsRestart
+        || remarks.any(|remark| remark.process == process.process && !remark.restart.is_empty())
 }

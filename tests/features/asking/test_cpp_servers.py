@@ -63,8 +63,8 @@ def test_which_plain_requests_fail(alone):
     alone.broadcast("exit", code=1)  # In Base64, this word begins with a brace.
     for exempt in (base64.b64encode(b'{"method":"lock"}\n').decode(), "stats", "", '{"method":"in_c"}'):
         assert alone.broadcast(exempt)[1].startswith("expected 1 = 1 ok")
-    assert "--call" in alone.zhit("broadcast", "--all", "reload")[1]
-    alone.zhit("broadcast", "--all", "--strict", "reload", code=1)
+    assert "--call" in alone.zhit("broadcast", "--all", "--no-strict", "reload")[1]
+    alone.zhit("broadcast", "--all", "reload", code=1)
 
 
 def test_a_command_gets_no_call_and_its_reply_is_not_judged(alone):
@@ -173,16 +173,17 @@ def test_a_server_asks_its_own_cluster_although_the_default_layout_is_another(cl
     assert not (cluster.site.folder / "production").exists()
 
 
-def test_a_host_that_the_layout_lacks_fails_only_calls_and_servers(cluster, both):
+def test_a_host_that_the_layout_lacks_fails_calls_and_servers_even_with_no_strict(cluster, both):
     alpha, _ = both
-    output, errors = cluster.broadcast("--json", "--call", "drop_cache", "=x", code=3, layout=None)
+    output, errors = cluster.broadcast("--json", "--no-strict", "--call", "drop_cache", "=x", code=3, layout=None)
     (omitted,) = json.loads(output)["omitted"]
     assert (omitted["what"], omitted["name"], "--layout" in omitted["why"]) == ("host", "beta", True)
     assert "not asked: beta" in errors
     assert cluster.dropped() == alpha
     for selection in (["--to", "alpha"], ["--except", "b*"]):
         cluster.broadcast(*selection, "--call", "nothing", layout=None)
-    assert json.loads(cluster.broadcast("--json", "--strict", "stats", layout=None)[0])["omitted"] == [omitted]
+    for flags, code in ([], 3), (["--no-strict"], 0):
+        assert json.loads(cluster.broadcast("--json", *flags, "stats", code=code, layout=None)[0])["omitted"] == [omitted]
 
     layout = cluster.site.folder / "cluster.yaml"
     for spoil in (lambda: layout.write_text("hosts: {"), layout.unlink):

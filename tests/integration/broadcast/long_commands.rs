@@ -188,9 +188,7 @@ fn no_worker_is_asked_if_too_few_match_or_the_flags_are_wrong() {
             .code(2)
             .says("cannot use --stream");
     }
-    run(&["--except", "alfa*", "true"])
-        .code(0)
-        .says("--except alfa* matches no host");
+    run(&["--except", "alfa*", "touch ran"]).code(2).says("matches no host");
     run(&["--cancel", "12ab"]).code(2).says("32 hexadecimal digits");
     run(&["--expect", "2", "test ! -e ran"]).code(0);
     end(all);

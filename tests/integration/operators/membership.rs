@@ -122,9 +122,9 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
             // After enough requests, this Hit has a direct connection to its slot.
             (0..20).for_each(|_| assert_eq!(text(long_hit.ask(b"x")), "x", "{what}"));
         };
-        let reload = |alpha: &Machine| {
+        let reload = |alpha: &Machine, flag: &str| {
             alpha
-                .sh(&format!("zhit reload --all --layout-only --wait {LONG}"))
+                .sh(&format!("zhit reload --all --layout-only --wait {LONG} {flag}"))
                 .code(0)
         };
         keep_going("Hits with the old key");
@@ -134,13 +134,13 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
         for machine in [&alpha, &beta, &web] {
             machine.receive(&both);
         }
-        reload(&alpha);
+        reload(&alpha, "");
         of_guest.wait_for_stderr("new address or keys for beta");
         keep_going("Hits while both keys are listed");
 
         fs::rename(beta.host.room().join("new"), beta.key_file()).unwrap();
         beta.sh("zhit broker --stop").code(0);
-        let restarts = reload(&alpha).text();
+        let restarts = reload(&alpha, "--no-strict").text();
         assert_eq!(restarts.matches("needs a restart").count(), 2, "{restarts}");
         assert!(
             restarts
@@ -156,7 +156,8 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
         for machine in [&alpha, &beta, &web] {
             machine.receive(&last);
         }
-        reload(&alpha);
+        // The worker of `zhit serve` still needs its restart.
+        reload(&alpha, "--no-strict");
         eventually("the guest's second change", || {
             (of_guest.times_said("keys for beta") == 2).then_some(())
         });
@@ -197,7 +198,7 @@ fn a_hosts_listener_keeps_its_key_until_the_layout_lists_the_new_one_but_still_r
     let new = beta.sh("zhit keygen --out new").code(0).text().trim_end().to_owned();
     fs::rename(beta.host.room().join("new"), beta.key_file()).unwrap();
     beta.receive(&without_guest);
-    let reload = format!("zhit reload --all --layout-only --json --wait {LONG}");
+    let reload = format!("zhit reload --all --layout-only --no-strict --json --wait {LONG}");
     for _ in 0..2 {
         let report = alpha.sh(&reload).text();
         assert_eq!(report.matches("keeps its old key").count(), 2, "{report}");
@@ -233,7 +234,8 @@ fn a_guests_listener_adopts_a_key_that_its_layout_does_not_list() {
     });
     let new = web.sh("zhit keygen --out new").code(0).text().trim_end().to_owned();
     fs::rename(web.host.room().join("new"), web.key_file()).unwrap();
-    web.sh(&format!("zhit reload --layout-only --wait {LONG}")).code(0);
+    web.sh(&format!("zhit reload --layout-only --no-strict --wait {LONG}"))
+        .code(0);
     listener.wait_for_stderr(&format!("key is now {new}"));
     listener.end_by(Signal::TERM).code(0);
     web.host.stop();
@@ -361,12 +363,11 @@ fn a_reload_that_names_a_private_pool_revokes_the_guests_of_its_tls_listener() {
         !pong.state.as_ref().unwrap().listeners.is_empty()
     });
     alpha.receive(&closed);
-    let skipped = alpha.sh("zhit reload --all --layout-only --json").code(0);
+    let skipped = alpha.sh("zhit reload --all --layout-only --json").code(3);
     assert!(skipped.text().contains(r#""old_keys":["alpha"]"#), "{skipped:?}");
     assert!(is_echoed_over_tls(&tls, &at[1]));
-    alpha
-        .sh(skipped.stderr.split_once("to reload it, run ").unwrap().1)
-        .code(0);
+    let advice = skipped.stderr.split_once("to reload it, run ").unwrap().1;
+    alpha.sh(advice.lines().next().unwrap()).code(0);
     assert!(!is_echoed_over_tls(&tls, &at[1]));
     serve.end_by(Signal::TERM).code(0);
     alpha.host.stop();

@@ -27,7 +27,8 @@ struct Site {
 const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "ann", "web"];
 
 /// One cell of the table: the machine, the command, its exit code, the entries under `omitted`, and the places where it
-/// has taken effect. With `--strict`, any entry must make `reload` and `drain` exit with 3.
+/// has taken effect. With `--strict`, any entry must make `reload` and `drain` exit with 3. With `--no-strict`, none
+/// makes a command fail that has had an effect.
 type Row<'a> = (&'a str, &'a str, i32, &'a str, &'a str);
 
 impl Site {
@@ -103,8 +104,14 @@ impl Site {
         for &(name, command, code, omitted, effect) in rows {
             let has_strict = command.starts_with("reload") || command.starts_with("drain");
             let strict_code = if omitted.is_empty() { code } else { 3 };
-            let ways = [("", code), ("--strict", strict_code)];
-            for (flag, code) in &ways[..=usize::from(has_strict)] {
+            let mut ways = vec![("", code)];
+            if has_strict {
+                ways.push(("--strict", strict_code));
+            }
+            if code == 3 && !effect.is_empty() {
+                ways.push(("--no-strict", 0));
+            }
+            for (flag, code) in &ways {
                 if command.starts_with("reload") {
                     prepare();
                 }
@@ -156,8 +163,22 @@ fn a_host_without_workers_is_left_out_only_if_the_command_names_it() {
             ("ann", "drain beta", 0, "", "beta"),
             ("ann", "resume beta", 0, "", "alpha beta"),
             ("ann", "broadcast x", 0, "", "alpha beta"),
-            ("ann", "broadcast x --to alpha,gamma", 0, "host gamma", "alpha"),
-            ("ann", "broadcast x --to alpha,beta/w7", 0, "worker w7", "alpha"),
+            ("ann", "broadcast x --to alpha,gamma", 3, "host gamma", "alpha"),
+            (
+                "ann",
+                "broadcast x --to alpha,gamma --expect 1",
+                0,
+                "host gamma",
+                "alpha",
+            ),
+            ("ann", "broadcast x --to alpha,beta/w7", 3, "worker w7", "alpha"),
+            (
+                "ann",
+                "broadcast x --to alpha,beta/w7 --allow-none",
+                0,
+                "worker w7",
+                "alpha",
+            ),
         ],
     );
     let mut listener = start_in_room(&site.on("gamma").host, "listen pdf.sock --pool pdf");
@@ -167,7 +188,10 @@ fn a_host_without_workers_is_left_out_only_if_the_command_names_it() {
     });
     site.check(
         || site.deploy(&NAMES),
-        &[("ann", "reload --all --pool pdf", 0, "pool pdf", "")],
+        &[
+            ("ann", "reload --all --pool pdf", 3, "pool pdf", ""),
+            ("ann", "reload gamma --pool pdf", 0, "pool pdf", ""),
+        ],
     );
     listener.end_by(Signal::TERM).code(0);
     site.stop();
@@ -183,24 +207,25 @@ fn a_layout_that_lacks_a_host_or_that_nobody_reads_is_named() {
     site.check(
         || site.deploy(&NAMES[..3]),
         &[
-            ("ann", "reload --all", 0, "host beta", "alpha"),
+            ("ann", "reload --all", 3, "host beta", "alpha"),
             ("ann", "reload alpha", 0, "", "alpha"),
             ("ann", "drain alpha", 3, "host beta", ""),
             ("ann", "resume alpha", 0, "", "alpha beta"),
-            ("ann", "broadcast x", 0, "host beta", "alpha"),
+            ("ann", "broadcast x", 3, "host beta", "alpha"),
+            ("ann", "broadcast x --expect 1", 3, "host beta", "alpha"),
             ("ann", "broadcast x --to alpha", 0, "", "alpha"),
         ],
     );
-    let reload = site.on("ann").sh("zhit reload --all --json").code(0);
+    let reload = site.on("ann").sh("zhit reload --all --json").code(3);
     assert_eq!(summary(&reload)["old_keys"], serde_json::json!(["beta"]));
     site.check(
         || site.deploy(&[]),
         &[
-            ("alpha", "reload --layout new.yaml", 0, "layout new.yaml", ""),
+            ("alpha", "reload --layout new.yaml", 3, "layout new.yaml", ""),
             (
                 "alpha",
                 "reload --layout new.yaml --pool default",
-                0,
+                3,
                 "layout new.yaml",
                 "",
             ),
@@ -228,13 +253,13 @@ fn a_private_pool_is_named_on_any_machine_and_reloaded_by_name() {
             ("ann", "reload --all --layout-only", 0, "", "alpha beta"),
             ("alpha", "reload --pool default", 0, "", "alpha"),
             ("alpha", "reload --pool ./app.sock", 0, "", "private"),
-            ("alpha", "drain", 0, entry, "alpha"),
-            ("ann", "drain alpha", 0, entry, "alpha"),
+            ("alpha", "drain", 3, entry, "alpha"),
+            ("ann", "drain alpha", 3, entry, "alpha"),
             ("ann", "resume alpha", 0, "", "alpha beta private"),
             ("alpha", "broadcast x", 0, "", "alpha beta"),
         ],
     );
-    let drained = site.on("ann").sh("zhit drain alpha").code(0).text();
+    let drained = site.on("ann").sh("zhit drain alpha --no-strict").code(0).text();
     assert!(
         drained.ends_with("has ended, not counting private pools\n"),
         "{drained}"
@@ -253,7 +278,44 @@ fn a_private_pool_is_named_on_any_machine_and_reloaded_by_name() {
 }
 
 #[test(wide("CPU time"))]
-fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_a_strict_reload() {
+fn a_skipped_private_pool_fails_a_reload_that_reaches_no_worker() {
+    let site = Site::start();
+    let gamma = site.on("gamma");
+    fs::write(gamma.host.room().join("version"), "1").unwrap();
+    let serve = start_in_room(&gamma.host, PRIVATE);
+    assert_eq!(site.ask("gamma", "--pool ./app.sock"), "private 1");
+    gamma.sh("zhit reload").code(3).says("skipped the private pool");
+    for flag in ["--no-strict", "--layout-only", "--all"] {
+        gamma.sh(&format!("zhit reload {flag}")).code(0);
+    }
+    serve.end_by(Signal::TERM).code(0);
+    site.stop();
+}
+
+#[test(wide("real time"))]
+fn a_drained_host_that_is_off_fails_only_a_reload_that_revokes() {
+    let mut site = Site::start();
+    site.on("ann").sh("zhit drain gamma").code(0);
+    for name in ["alpha", "beta"] {
+        site.on(name).host.wait_for("the news of the drain", |pong| {
+            pong.state.iter().any(|state| state.drained_hosts == ["gamma"])
+        });
+    }
+    site.machines[2].host.take_broker().end_by(Signal::TERM).code(0);
+    let reload = |flag: &str| site.on("ann").sh(&format!("zhit reload --all --json {flag}"));
+    eventually("the brokers notice", || (reload("").code == 0).then_some(()));
+    site.deploy(&NAMES);
+    assert_eq!(entries_of(&reload("").code(0)), "host gamma");
+    reload("--strict").code(3);
+    for name in NAMES {
+        site.on(name).receive(&site.layout().replace("  web: ", "# web: "));
+    }
+    assert_eq!(entries_of(&reload("").code(3)), "host gamma");
+    site.stop();
+}
+
+#[test(wide("CPU time"))]
+fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_the_reload() {
     let site = Site::start();
     let reload_all = || site.on("ann").sh("zhit reload --all --layout-only --json");
     let miss_beta = || {
@@ -264,14 +326,15 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_a_strict_r
     site.check(
         miss_beta,
         &[
-            ("ann", "reload --all", 0, "host beta", "alpha"),
+            ("ann", "reload --all", 3, "host beta", "alpha"),
             ("ann", "reload --all --pool default", 0, "", "alpha"),
             ("ann", "drain beta", 0, "", "beta"),
             ("ann", "resume beta", 0, "", "alpha beta"),
             ("ann", "broadcast x", 0, "", "alpha beta"),
         ],
     );
-    reload_all().code(0);
+    // The last reload of that table named a pool, and so left the brokers out.
+    reload_all().code(3).says("were equal before this reload");
     // From now on, beta has its own pool settings, which is normal.
     site.on("ann").sh("zhit reload --all --strict").code(0).quiet();
 
@@ -282,15 +345,15 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_a_strict_r
     let visit = |host: &str| site.on("web").sh(&format!("zhit client --wait {LONG} --on {host} x"));
     revoke("alpha");
     revoke("gamma");
-    let missed = reload_all().code(0).says("a key of web still works on beta");
+    let missed = reload_all().code(3).says("a key of web still works on beta");
     assert_eq!(summary(&missed)["old_keys"], serde_json::json!(["beta"]));
     assert_eq!(entries_of(&missed), "host beta");
     visit("beta").code(0);
-    // This reload removes nothing, so web could be beta's own guest.
+    // This reload removes nothing, so web could be beta's own guest, but the operator has to say so.
     reload_all()
-        .code(0)
+        .code(3)
         .says("on beta and on alpha,gamma disagree about web");
-    site.on("ann").sh("zhit reload --all --layout-only --strict").code(3);
+    site.on("ann").sh("zhit reload --all --layout-only --no-strict").code(0);
     revoke("beta");
     let finished = reload_all().code(0).quiet();
     assert_eq!(summary(&finished)["old_keys"], serde_json::json!([]));
@@ -316,7 +379,7 @@ fn a_reload_names_each_host_that_still_admits_a_guest_without_a_key() {
     admit_on(&NAMES);
     reload("--strict").code(0).quiet();
     admit_on(&["beta", "gamma"]);
-    let missed = reload("--strict --json").code(3);
+    let missed = reload("--json").code(3);
     let missed = missed.says("the certificate of iis still works on beta,gamma");
     assert_eq!(summary(&missed)["old_keys"], serde_json::json!(["beta", "gamma"]));
     admit_on(&[]);
@@ -335,7 +398,7 @@ fn a_reload_names_each_host_that_still_admits_a_guest_without_a_key() {
         pong.state.iter().any(|state| !state.listeners.is_empty())
     });
     admit_on(&[]);
-    reload("--strict")
+    reload("")
         .code(3)
         .says("a removed key or certificate may still work on alpha");
     listener.end_by(Signal::TERM).code(0);
@@ -355,7 +418,7 @@ fn a_revocation_names_a_listener_that_reads_another_file() {
     for name in NAMES {
         site.on(name).receive(&site.layout().replace("  web: ", "# web: "));
     }
-    let reload = site.on("ann").sh("zhit reload --all --layout-only --strict --json");
+    let reload = site.on("ann").sh("zhit reload --all --layout-only --json");
     let reload = reload.code(3).says("a removed key may still work on alpha");
     assert_eq!(summary(&reload)["old_keys"], serde_json::json!(["alpha"]));
     listener.end_by(Signal::TERM).code(0);
@@ -363,7 +426,7 @@ fn a_revocation_names_a_listener_that_reads_another_file() {
 }
 
 #[test(wide("real time"))]
-fn a_strict_reload_waits_for_trials_and_does_not_accept_a_pending_restart() {
+fn only_a_typed_strict_waits_for_trials_and_a_pending_restart_fails_even_during_one() {
     let mut alpha = Machine::new("alpha");
     let server = support::site::server();
     let layout = |slots: u32| {
@@ -389,10 +452,14 @@ fn a_strict_reload_waits_for_trials_and_does_not_accept_a_pending_restart() {
         .code(0)
         .wrote("alpha/broker: done\nalpha/w1 (default): done\n");
     alpha.receive(&layout(3));
-    alpha.sh("zhit reload --layout-only").code(0);
-    alpha
-        .sh("zhit reload --layout-only --strict")
-        .code(3)
-        .says("from alpha/w1");
+    alpha.sh("zhit reload --layout-only --no-strict").code(0);
+    for (flag, outcome) in [("--layout-only", "needs a restart"), ("", "on trial")] {
+        let ended = alpha.sh(&format!("zhit reload --wait {LONG} {flag}")).code(3);
+        let text = ended.says("without restarting alpha/w1").text();
+        assert!(text.contains(&format!("alpha/w1 (default): {outcome}")), "{text}");
+    }
+    alpha.receive(&layout(2));
+    let text = alpha.sh(&format!("zhit reload --wait {LONG}")).code(0).text();
+    assert!(text.contains("on trial"), "{text}");
     alpha.host.stop();
 }

@@ -174,7 +174,7 @@ fn a_relative_layout_that_stays_in_the_old_release_needs_a_restart() {
     assert_reload(
         &host,
         &[],
-        0,
+        3,
         &format!("needs a restart: the layout {}", file.display()),
     );
     host.stop();
@@ -334,7 +334,7 @@ fn a_resource_shortage_is_reported_but_does_not_stop_the_rollout() {
     assert_reload(
         alpha,
         &[],
-        0,
+        3,
         "needs a restart: slots 3 (now 2); or start a second worker, which gets the new size; the program was not tested",
     );
     fs::remove_file(&scratch).unwrap();

@@ -105,11 +105,11 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let file = alpha.runtime_dir().join("drained");
     fs::create_dir(&file).unwrap();
     let warning = "a broker restart would undo it";
-    let strict = beta.zhit(&["drain", "alpha", "--strict"]).run();
-    strict.code(3).says("a drain that alpha cannot save");
+    let strict = beta.zhit(&["drain", "alpha"]).run();
+    strict.code(3).says("cannot save the drain on alpha");
     // These commands find the host already drained, and must still warn.
     for _ in 0..2 {
-        let drain = beta.zhit(&["drain", "alpha", "--format", "json"]).run().code(0);
+        let drain = beta.zhit(&["drain", "alpha", "--no-strict", "--json"]).run().code(0);
         let object: Value = serde_json::from_str(&drain.says(warning).text()).unwrap();
         assert_eq!([&object["drained"], &object["stored"]], [true, false]);
     }

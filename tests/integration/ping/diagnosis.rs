@@ -271,13 +271,8 @@ fn is_host(line: &str) -> bool {
     all.iter().any(|fault| line.trim_start().starts_with(fault.host))
 }
 
-/// In a pipe, the pools of other hosts are listed only on request.
 fn in_pipe(host: &Host, line: &str) -> Process {
-    let mut words: Vec<_> = line.split(' ').collect();
-    if matches!(words[..], ["ping"] | ["ping", "--pool", _]) {
-        words.push("--remote-pools");
-    }
-    host.zhit(&words).start()
+    host.zhit(&line.split(' ').collect::<Vec<_>>()).start()
 }
 
 fn in_terminal(host: &Host, line: &str) -> Process {
@@ -313,7 +308,7 @@ fn every_view_names_the_host_and_the_cause_and_a_metric_changes() {
 }
 
 #[test]
-fn a_workstation_sees_a_full_pool_but_a_script_only_if_it_asks() {
+fn a_pipe_gets_the_pools_of_other_hosts_unless_it_opts_out() {
     let site = Site::start(&[FULL]);
     site.check_metrics(&[FULL]);
     let ping = |from: &str, flags: &[&str]| {
@@ -322,7 +317,7 @@ fn a_workstation_sees_a_full_pool_but_a_script_only_if_it_asks() {
             .run()
     };
     let shown = eventually("an answer from both hosts", || {
-        Some(ping("desk", &["--remote-pools"])).filter(|ended| ended.code == 0)
+        Some(ping("desk", &[])).filter(|ended| ended.code == 0)
     });
     let shown = shown.text();
     let (earlier, added) = shown.split_once("\n\n@").unwrap();
@@ -335,11 +330,11 @@ HOST   POOL     SLOTS  IDLE  BUSY  WAITING  STATE
 ";
     assert_eq!(added, expected);
     for from in ["desk", HEALTHY] {
-        let piped = ping(from, &[]).code(0).text();
+        let piped = ping(from, &["--no-remote-pools"]).code(0).text();
         assert!(piped.lines().last().unwrap().starts_with("layout "), "{piped}");
         assert!(!piped.contains("pdf") && !piped.contains("full"), "{piped}");
     }
-    let found = ping(HEALTHY, &["--pool", "pdf", "--remote-pools"]).code(0).text();
+    let found = ping(HEALTHY, &["--pool", "pdf"]).code(0).text();
     assert!(FULL.is_named_in(&found) && !found.contains("start a worker"), "{found}");
     let typo = ping(HEALTHY, &["--pool", "pfd"]).code(3).says("did you mean pdf?");
     assert!(!output(&typo).contains("start a worker"), "{typo:?}");

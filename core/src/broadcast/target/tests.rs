@@ -5,6 +5,32 @@ fn matches(glob: &str, name: &str) -> bool {
 }
 
 #[test]
+fn only_some_patterns_can_match_a_worker() {
+    let can_match = |worker: &str| Glob::new(&format!("db/{worker}")).unwrap().can_match_worker();
+    for worker in [
+        "*",
+        "w*",
+        "w1",
+        "w10",
+        "??",
+        "*7",
+        "*0",
+        "w[0-1]",
+        "w[01-03]*",
+        "w1[0]",
+        "?[2]",
+        "*w*",
+    ] {
+        assert!(can_match(worker), "{worker}");
+    }
+    for worker in [
+        "", "1", "w", "?", "default", "W1", "w0", "w01", "w[0]", "[1-3]", "w[1]2", "w1/2", "ww*",
+    ] {
+        assert!(!can_match(worker), "{worker}");
+    }
+}
+
+#[test]
 fn patterns_match_names() {
     for (glob, name) in [
         ("alpha", "alpha/w1"),
