@@ -278,8 +278,8 @@ impl Fleet {
         is_news || gives_up
     }
 
-    /// Records the last error of a Hit that has not passed, such as `KeyError in price`, for [`trouble`](Self::trouble).
-    /// Call this just before [`Released`](Event::Released).
+    /// Records the last error of a Hit on trial, such as `KeyError in price`, for [`trouble`](Self::trouble). Call
+    /// this just before [`Released`](Event::Released).
     pub fn on_hit_error(&mut self, id: ServerId, error: String) {
         if self.renewed_as(id).is_some() {
             self.rollout.on_latest_error(error);

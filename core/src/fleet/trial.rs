@@ -124,8 +124,8 @@ impl Trial {
         self.old != OldVersion::Gone && (self.follows_refusal || self.is_refused())
     }
 
-    /// Whether the old servers must be kept: they may be irreplaceable, and the new version has failed or an earlier one
-    /// was refused.
+    /// Whether the old servers must be kept: they may be irreplaceable, and the new version has failed or an earlier
+    /// one was refused.
     pub(super) fn needs_old_servers(self) -> bool {
         self.old.may_be_irreplaceable() && (self.follows_refusal || !self.is_spotless())
     }
