@@ -82,7 +82,8 @@ class Shop:
         eventually("the Hit has ended", lambda: not self.is_busy())
 
     def is_busy(self) -> bool:
-        return bool(json.loads(self.site.run("zhit", "ping", "--json", code=None))["slots"]["busy"])
+        host = json.loads(self.site.run("zhit", "ping", "--json", code=None).splitlines()[0])
+        return bool(host["slots"]["busy"])
 
     def passes(self) -> None:
         eventually("the trial ends", lambda: "trial" not in ping(self.site) and "served none" not in ping(self.site))
