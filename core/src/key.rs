@@ -17,6 +17,13 @@ const SHORT_CHARS: usize = 12;
 /// Bytes of a public or secret key.
 pub const BYTES: usize = 32;
 
+/// The public keys in zhit's documentation and examples.
+const SAMPLE_KEYS: [&str; 3] = [
+    "zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la",
+    "zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq43mmg7",
+    "zhit1r9kylv4cu34jepmr688xyp0ved6r3xfk89twkcswwjmtxr6s2e2qmp4zxs",
+];
+
 /// A public key, which is safe to share.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey([u8; BYTES]);
@@ -79,6 +86,11 @@ pub fn text(kind: &str, bytes: &[u8]) -> String {
 }
 
 impl PublicKey {
+    /// Whether the key comes from zhit's examples. Such a key admits nobody, because its secret key may be public.
+    pub fn is_sample(&self) -> bool {
+        SAMPLE_KEYS.contains(&self.to_string().as_str())
+    }
+
     /// The bytes of the key.
     pub const fn as_bytes(&self) -> &[u8; BYTES] {
         &self.0

@@ -9,13 +9,6 @@ use super::read::names;
 use super::reuse_doubts::{reuse_doubts, unsafe_reuse};
 use super::{Layout, Listen, Mode, OnStderr};
 
-/// The public keys in zhit's documentation and examples.
-const SAMPLE_KEYS: [&str; 3] = [
-    "zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la",
-    "zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq43mmg7",
-    "zhit1r9kylv4cu34jepmr688xyp0ved6r3xfk89twkcswwjmtxr6s2e2qmp4zxs",
-];
-
 /// The path of keys to an invalid value, and what is wrong with it.
 pub type InvalidValue = (Vec<String>, String);
 
@@ -178,10 +171,10 @@ pub fn failing_on_stderr(layout: &Layout) -> impl Iterator<Item = InvalidValue> 
 
 /// Finds keys that were copied from an example.
 pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
-    let copied = keys(layout).filter(|(_, key, _)| SAMPLE_KEYS.contains(&key.to_string().as_str()));
+    let copied = keys(layout).filter(|(_, key, _)| key.is_sample());
     copied.map(|(name, _, path)| {
         let cause = format!(
-            "the key of {name} comes from one of zhit's examples, and other people may have its secret key: run zhit keygen for {name}, \
+            "the key of {name} comes from one of zhit's examples, so it admits nobody: run zhit keygen for {name}, \
              and write its output here"
         );
         (path, cause)

@@ -38,6 +38,7 @@ impl Layout {
         let keys = self.access.values().map(|guest| &guest.keys);
         let all = hosts.chain(keys.zip(self.guests()));
         all.flat_map(|(keys, principal)| keys.iter().map(move |key| (*key, principal.clone())))
+            .filter(|(key, _)| !key.is_sample())
             .collect()
     }
 

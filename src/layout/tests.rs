@@ -430,3 +430,15 @@ fn false_and_empty_lists_override_a_merged_key() {
     assert_eq!(settings("sandbox: false").sandbox(), None);
     assert_eq!(settings("slots: null").worker.slots, Some(PoolSize::Fixed(2)));
 }
+
+#[test]
+fn the_keys_of_the_examples_admit_nobody() {
+    let own = crate::net::KeyPair::generate().unwrap().public();
+    let text = include_str!("../../examples.yaml").replace(
+        "\naccess:\n",
+        &format!("\naccess:\n  ann: {{key: {own}, operator: true}}\n"),
+    );
+    let layout = parse("examples.yaml", &text, Some("shop")).unwrap();
+    assert_eq!(sample_keys(&layout).count(), 3);
+    assert_eq!(Vec::from_iter(layout.principals().into_keys()), [own]);
+}

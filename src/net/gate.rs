@@ -139,7 +139,12 @@ fn reply(socket: &Socket, keyring: &Keyring, question: &[Vec<u8>], warned: &mut 
     let known = key.filter(|key| question.len() == QUESTION_FRAMES && keyring.admits(*key));
     if known.is_none() && warned.may_log(clock::now(), key) {
         let who = key.map_or_else(|| "a process without a key".to_owned(), |key| format!("the key {key}"));
-        warn!("{who} from {address} was refused: the layout does not list it under hosts or access");
+        let why = if key.is_some_and(|key| key.is_sample()) {
+            "it comes from one of zhit's examples; replace it with one from zhit keygen"
+        } else {
+            "the layout does not list it under hosts or access"
+        };
+        warn!("{who} from {address} was refused: {why}");
     }
     let (status, user) = known.map_or((&b"400"[..], String::new()), |key| (b"200", key.to_string()));
     // The answer has an empty reason and no metadata.
