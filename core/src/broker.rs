@@ -337,7 +337,8 @@ impl Machine {
             // would never time out.
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         }
-        if self.shared.registry.hides(&open.pool, from) {
+        let registry = &self.shared.registry;
+        if registry.hides(&open.pool, from) || (open.needs_public_pool && registry.is_private(&open.pool)) {
             return self.shared.refuse(from, &open, RefusalReason::Forbidden);
         }
         let open = Open { owner, ..open };

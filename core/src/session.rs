@@ -118,6 +118,8 @@ pub struct Config {
     /// Whether this process is a listener that can pass its client's connection to the slot. If so, the slot also sends
     /// it OPENED directly.
     pub is_listener: bool,
+    /// See [`Open::needs_public_pool`](crate::protocol::message::Open::needs_public_pool).
+    pub needs_public_pool: bool,
     /// The random number of this listener, if the caller can take an offer (rule O7); otherwise 0.
     pub listener: u64,
     /// Whether the first request starts before any of its bytes are sent, because the server speaks first.
@@ -154,6 +156,7 @@ impl Default for Config {
             hosts: Hosts::default(),
             replies_max: WINDOW_BYTES,
             is_listener: false,
+            needs_public_pool: false,
             listener: 0,
             server_speaks_first: false,
             counts_from_one: false,

@@ -324,10 +324,11 @@ impl Slot {
         is_free && self.decline_reason(open).is_none() && !self.is_forbidden(open)
     }
 
-    /// Whether the pool is private, and the client is on another host. The broker refuses such clients too, but the
-    /// slot does not rely on that.
+    /// Whether the pool is private, and the client is on another host or needs a public pool. The broker refuses such
+    /// clients too, but one may have joined its queue before this pool existed.
     fn is_forbidden(&self, open: &Open) -> bool {
-        self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
+        let is_local = open.host.is_empty() && open.owner.is_empty();
+        self.registration.me.is_private && (!is_local || open.needs_public_pool)
     }
 
     fn decline_reason(&self, open: &Open) -> Option<DeclineReason> {
@@ -404,7 +405,11 @@ impl Slot {
             return self.decline(now, &open, reason, out);
         }
         if self.is_forbidden(&open) {
-            let why = format!("pool {} serves only its own host", self.registration.me.pool);
+            let why = if open.needs_public_pool {
+                open.private_pool_refusal()
+            } else {
+                format!("pool {} serves only its own host", self.registration.me.pool)
+            };
             return self.refuse(now, open, why, out);
         }
         self.offer = None;

@@ -302,6 +302,7 @@ impl Newcomer {
             process: shared.process,
             replies_max: CALLER_BYTES_MAX as u64,
             is_listener: shared.hears_slots,
+            needs_public_pool: shared.options.pool.is_none(),
             counts_from_one: true,
             ..defaults
         });

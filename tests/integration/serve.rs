@@ -431,3 +431,30 @@ fn a_bare_port_number_and_a_missing_layout_get_the_right_advice() {
     check.run().code(2).says("(os error 2); correct the path");
     host.stop();
 }
+
+#[test]
+fn another_listener_offers_a_private_pool_only_if_its_flag_names_it() {
+    let host = Host::new();
+    let own = host.room().join("own.sock");
+    let words = ["serve", "--listen", own.to_str().unwrap(), "--per-request", "--", "cat"];
+    let mut serve = host.zhit(&words).start();
+    serve.wait_for_stderr("ready on");
+    let pool = eventually("the pool", || Some(host.pong_now()?.workers.first()?.pool.clone()));
+    let ask = |name: &str, flags: &[&str]| {
+        let listener = support::site::listen(&host, name, flags);
+        let mut client = Client::connect(&host.room().join(name));
+        client.choose(&format!("pool={pool}"));
+        let reply = client.ask(b"x");
+        drop(client);
+        listener.end_by(Signal::TERM).code(0);
+        reply
+    };
+    let refusal = ask("shared.sock", &[]);
+    assert!(
+        matches!(&refusal, Reply::Over(over) if over.code == 7 && over.text.contains("it is private")),
+        "{refusal:?}"
+    );
+    assert_eq!(text(ask("named.sock", &["--pool", &pool])), "x");
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}

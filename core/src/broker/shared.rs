@@ -8,7 +8,7 @@ use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
 use super::registry::{Among, RegisteredWorker, Registry, Reserve, SlotKey, SlotOccupancy};
 use super::totals::Totals;
-use crate::protocol::ids::ReturnPath;
+use crate::protocol::ids::{ReturnPath, Side};
 use crate::protocol::message::{
     AckPoint, Ask, Cancel, Close, CloseReason, Confirm, Drain, Manage, Message, Open, Placement, Probe, PullOutput,
     Records, RefusalReason, Registered, ServerState, Withdraw,
@@ -113,10 +113,12 @@ impl Shared {
             refusal: Some(reason),
             records,
             hints: self.other_hosts.hints(&open.pool),
-            trouble: if reason == RefusalReason::NoWorker {
-                self.trouble_for(open)
-            } else {
-                String::new()
+            trouble: match reason {
+                RefusalReason::NoWorker => self.trouble_for(open),
+                RefusalReason::Forbidden if open.needs_public_pool && client.side() == Side::Local => {
+                    open.private_pool_refusal()
+                }
+                _ => String::new(),
             },
             ..Placement::default()
         };

@@ -163,6 +163,10 @@ pub struct Open {
     /// The slot must start none of this client's requests after one of them has failed (rule S6).
     #[cbor(n(33), skip_if = "fields::is_default")]
     pub fails_fast: bool,
+    /// The client is a listener that lets its callers choose the pool, so a private pool must not serve it. Those
+    /// callers may be users whom the private pool's own socket keeps out.
+    #[cbor(n(34), skip_if = "fields::is_default")]
+    pub needs_public_pool: bool,
 }
 
 /// How an OPEN relates to the earlier ones of its Hit.
@@ -180,6 +184,14 @@ pub enum OpenKind {
 }
 
 impl Open {
+    /// Why a private pool refuses a client that [needs a public one](Self::needs_public_pool).
+    pub fn private_pool_refusal(&self) -> String {
+        let pool = &self.pool;
+        format!(
+            "cannot use pool {pool}: it is private; connect to its own socket, or start this listener with --pool {pool}"
+        )
+    }
+
     /// How this OPEN relates to the earlier ones of its Hit. This is meaningful only before the broker rewrites the
     /// OPEN for a slot, for example with [`forbid_start`](Self::forbid_start).
     pub fn kind(&self) -> OpenKind {

@@ -197,6 +197,7 @@ impl Session {
             origin: config.origin.clone(),
             server_speaks_first: config.server_speaks_first,
             fails_fast: config.fails_fast,
+            needs_public_pool: config.needs_public_pool,
             is_pinned: config.hosts.only.is_some(),
             starts_over: self.exchange.requests.has_beginning(),
             packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),

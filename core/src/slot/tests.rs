@@ -931,6 +931,20 @@ fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
     }
 }
 
+/// The caller may have joined the broker's queue before the pool existed.
+#[test]
+fn only_a_public_slot_serves_a_client_that_needs_a_public_pool() {
+    for is_private in [false, true] {
+        let mut bench = Bench::registered();
+        bench.slot.registration.me.is_private = is_private;
+        bench.receive(Message::Open(Open {
+            needs_public_pool: true,
+            ..lease(1)
+        }));
+        assert_eq!(bench.slot.serving().is_some(), !is_private);
+    }
+}
+
 /// The slot does not rely on its broker to keep them out.
 #[test]
 fn a_private_slot_ends_the_hits_of_other_hosts_and_guests_before_they_begin() {

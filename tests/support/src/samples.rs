@@ -274,6 +274,7 @@ fn opening() -> Vec<Sample> {
         is_repeat: true,
         reminders: 2,
         fails_fast: true,
+        needs_public_pool: true,
         ..one_shot.clone()
     };
     vec![
