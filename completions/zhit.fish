@@ -313,7 +313,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum nu
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The certificate\'s private key' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates, and any revocation lists' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
@@ -346,6 +346,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Sho
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l follow-layout -d 'On a guest\'s machine: also reread the key when the layout changes'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-follow-layout -d 'Ignore changes to the layout file until a reload or SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-fail-on-stderr -d 'Let a request succeed even if the program writes to stderr'
@@ -371,7 +373,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that callers can use [default: they can choose one]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that callers can use [default: they can choose any that isn\'t private]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l framing -d 'Protocol of the socket [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
@@ -385,13 +387,14 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum n
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The certificate\'s private key' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs client certificates' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs client certificates, and any revocation lists' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a guest\'s machine: adopt the layout\'s hosts, guests and key without SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a guest\'s machine: also reread the key when the layout changes'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l no-follow-layout -d 'Ignore changes to the layout file until a reload or SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'

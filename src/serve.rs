@@ -98,13 +98,7 @@ pub fn run(
     } else if listen.tls.is_some() {
         // Guests are all that the layout can change in this listener.
         let at_start = listen.clone();
-        Some(Box::new(move || {
-            let guests = reread()?.listen.guests;
-            Ok(listener::ListenOptions {
-                guests,
-                ..at_start.clone()
-            })
-        }))
+        Some(Box::new(move || Ok(at_start.with_guests_of(reread()?.listen))))
     } else {
         None
     };

@@ -18,7 +18,7 @@ pub(super) struct ListenArgs {
     /// If the path contains a colon but no slash, such as a:1, write ./a:1.
     #[arg(value_name = "PATH", value_parser = values::listen_address())]
     address: Option<ServerAddress>,
-    /// The only pool that callers can use [default: they can choose one]
+    /// The only pool that callers can use [default: they can choose any that isn't private]
     ///
     /// The pool's `listen` key supplies defaults for the other flags. A caller that names no pool uses the default
     /// pool.
@@ -27,12 +27,6 @@ pub(super) struct ListenArgs {
     /// Protocol of the socket [default: zhit]
     #[arg(long, value_name = "HOW", value_parser = values::socket_framing())]
     framing: Option<SocketFraming>,
-    /// On a guest's machine: adopt the layout's hosts, guests and key without SIGHUP
-    ///
-    /// zhit reload doesn't reach such a machine. With this flag, the listener rereads the layout a second after it was
-    /// last changed or touched, unless it is invalid.
-    #[arg(hide_short_help = true, long)]
-    follow_layout: bool,
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
@@ -54,7 +48,6 @@ pub(super) fn options(
     keys.framing = args.framing.or(keys.framing);
     Ok(ListenOptions {
         command: args.cmd,
-        follows_layout: args.follow_layout,
         ..args.listener.options(place, args.pool, keys, timing, layout)?
     })
 }

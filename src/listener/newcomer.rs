@@ -290,7 +290,7 @@ impl Newcomer {
         shared.brokers.update(&mut defaults.hosts);
         let pool = requested.pool.unwrap_or(defaults.pool);
         let refused = |why: String| (Exit::Refused, refusal(&shared.options.place.host, &why));
-        self.guest.may_use(&pool).map_err(refused)?;
+        self.guest.choose_pool(&pool).map_err(refused)?;
         let labels = [requested.label, defaults.label, self.guest.origin.clone()];
         let mut config = Box::new(Config {
             label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),

@@ -28,10 +28,22 @@ pub enum Scope {
     /// It runs on a host, whose broker passes on each reload.
     Host,
     /// It runs on a machine that is no host, such as a guest's. `zhit reload --all` does not reach that machine, so the
-    /// listener watches its layout file.
+    /// listener takes its hosts from the layout file too.
     Outside,
-    /// It belongs to a private pool, which only a reload that names the pool can reach.
+    /// It belongs to a private pool, so the layout provides only its guests.
     Private,
+}
+
+/// What a listener adopts without a reload when its layout file changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Following {
+    /// It only logs the change.
+    Nothing,
+    /// It adopts the guests and, [outside the cluster](Scope::Outside), the hosts.
+    Layout,
+    /// Outside the cluster, it also rereads its key. This is not the default, because hosts refuse a new key until they
+    /// reload.
+    LayoutAndKey,
 }
 
 /// The options of `zhit listen`.
@@ -41,9 +53,8 @@ pub struct ListenOptions {
     pub place: PlaceInCluster,
     /// How the listener relates to the cluster.
     pub scope: Scope,
-    /// Whether a listener outside the cluster adopts an edit by itself. By default it doesn't, because deployments
-    /// stage new files long before the hosts use them.
-    pub follows_layout: bool,
+    /// What the listener adopts by itself when its layout file changes.
+    pub following: Following,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the Hits. Clients of the socket can change some of them.
@@ -87,6 +98,16 @@ pub struct ListenOptions {
 }
 
 impl ListenOptions {
+    /// These options with the guests of `other`, and with the cluster and the file that those come from.
+    #[must_use]
+    pub fn with_guests_of(&self, other: Self) -> Self {
+        let mut options = self.clone();
+        options.guests = other.guests;
+        options.place.cluster = other.place.cluster;
+        options.place.layout = other.place.layout;
+        options
+    }
+
     /// The options as layout keys, which is the form in which `zhit check` examines them.
     pub(super) fn keys(&self) -> Listen {
         Listen {

@@ -14,7 +14,7 @@ use zhit_core::protocol::{HitKey, SocketFraming, Timing};
 use zhit_core::session::{Config, Session};
 
 use super::caller_phase::CallerPhase;
-use super::guest::Guest;
+use super::guest::{Guest, GuestList};
 use super::newcomer::{Admission, Newcomer};
 use super::shared::Shared;
 use super::*;
@@ -69,7 +69,7 @@ fn options(path: PathBuf) -> ListenOptions {
         idle: None,
         limit: None,
         max_waiting: None,
-        follows_layout: false,
+        following: Following::Layout,
         own_slots: 0,
         others: OtherBrokers::default(),
     }
@@ -235,8 +235,9 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
     let mut shared = Shared::new(&options, &dir, &context, true).unwrap();
     let (mut client, ours) = UnixStream::pair().unwrap();
     client.write_all(&frame::options("label=web2")).unwrap();
-    let (now, guest) = (clock::now(), Guest::new("web1", [10, 0, 0, 5].into(), None));
-    let Admission::Begins(config, None) = Newcomer::new(now, ours.into(), guest, &options).turn(now, &mut shared)
+    let identity = GuestList::default().identify(vec!["web1".to_owned()]).unwrap();
+    let (now, guest) = (clock::now(), Guest::new([10, 0, 0, 5].into(), Some(identity.into())));
+    let Admission::Begins(config, None, _) = Newcomer::new(now, ours.into(), guest, &options).turn(now, &mut shared)
     else {
         panic!("no Hit")
     };

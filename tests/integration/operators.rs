@@ -7,6 +7,7 @@ mod omissions;
 mod orders;
 mod reaching;
 mod releases;
+mod revocations;
 mod rollouts;
 mod shortages;
 

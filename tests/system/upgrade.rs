@@ -9,8 +9,9 @@ use harness::Test;
 use rustix::process::Signal;
 use support::cluster::{Cluster, addresses};
 use support::host::{Host, Process, eventually};
-use support::site::{Client, SocketHost, compile, server, text};
+use support::site::{Client, Reply, SocketHost, compile, server, text};
 
+use crate::tls::{self, Encrypted};
 use crate::{needs, path_of, prepared, python, release};
 
 /// The binary of this release.
@@ -68,6 +69,14 @@ pub(crate) fn trials() -> Vec<Test> {
                 release::previous_program().map_err(str::to_owned)
             },
             servers_of_old_workers_ask_each_other,
+        ),
+        prepared(
+            "upgrade::a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool",
+            || {
+                needs::check("openssl")?;
+                release::previous_program().map_err(str::to_owned)
+            },
+            a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool,
         ),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
     ]
@@ -304,6 +313,88 @@ fn an_old_host_of_another_cluster_runs_nothing(old: &str) {
     alpha.wait_for("a free slot", |pong| pong.workers[0].busy == 0);
     let state = alpha.pong_now().and_then(|pong| pong.state).expect("a state");
     assert!(state.drain.is_none());
+    cluster.stop();
+}
+
+/// alpha runs the previous release, and has the only public worker. Both hosts read the same file.
+fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(old: &str) {
+    let mut cluster = Cluster::with_keys(&["alpha", "beta"]).with_default_timing();
+    let without_guest = fs::read_to_string(&cluster.layout).expect("the layout");
+    let path = cluster.layout.clone();
+    let admit = |pools: &str| {
+        let next = path.with_extension("new");
+        fs::write(&next, format!("{without_guest}\naccess: {{{pools}}}\n")).expect("a layout");
+        fs::rename(next, &path).expect("a layout");
+    };
+    let guest = "web: {pools: [default]}";
+    admit(guest);
+    for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
+        host.install(program);
+        host.start_broker(&[]);
+        tls::make_certificates(host, &["lib", "web"]);
+    }
+    start_workers(&mut cluster.hosts[0], 1, NOTES);
+    cluster.hosts[0].wait_for_slots(SLOTS);
+    let reload = |from: &Host| {
+        from.zhit(&["reload", "--all", "--layout-only", "--json", "--wait", "1m"])
+            .run()
+    };
+
+    // A new listener ends the Hit, whichever release has its slot or its broker, and with or without a reload.
+    for (at, operator) in [(1, None), (1, Some(0)), (1, Some(1)), (0, Some(1))] {
+        admit(guest);
+        reload(&cluster.hosts[1]).code(0);
+        cluster.hosts[at].install(NEW);
+        let host = &cluster.hosts[at];
+        let flags = Vec::from_iter(operator.map(|_| "--no-follow-layout"));
+        let (listener, address) = tls::listener(host, &flags);
+        host.wait_for("the listener", |pong| {
+            pong.state
+                .iter()
+                .any(|state| state.listeners.iter().any(|one| one.socket.address == address))
+        });
+        let mut open = Encrypted::connect(host, &address, "web");
+        assert_eq!(text(open.client.ask(b"x")), "x");
+        admit("");
+        if let Some(operator) = operator {
+            reload(&cluster.hosts[operator]).code(0);
+        }
+        assert_eq!(open.client.reply(), Reply::End);
+        assert!(matches!(tls::ask(host, &address, "web"), Reply::Over(over) if over.code == 7));
+        cluster.hosts[0].wait_for_slots(SLOTS);
+        listener.end_by(Signal::TERM).code(0);
+    }
+
+    // Only a private pool of this release confirms a revocation.
+    cluster.hosts[0].install(old);
+    admit("web: {pools: [default], hits: 3}");
+    reload(&cluster.hosts[1]).code(0);
+    let private = cluster.hosts.iter().map(|host| {
+        let address = addresses(&["private"]).remove(0);
+        let [certificate, key, ca] = ["lib.pem", "lib.key", "ca.pem"].map(|name| tls::file(host, name));
+        let files = ["--tls-cert", &certificate, "--tls-key", &key, "--tls-clients", &ca];
+        let words = [
+            &["serve", "--listen", &address],
+            &files[..],
+            &["--per-request", "--", "cat"],
+        ]
+        .concat();
+        let mut serve = host.zhit(&words).start();
+        serve.wait_for_stderr("ready on");
+        host.wait_for("the listener", |pong| {
+            pong.state
+                .iter()
+                .any(|state| state.listeners.iter().any(|one| one.socket.address == address))
+        });
+        serve
+    });
+    let private: Vec<Process> = private.collect();
+    admit("");
+    let report = reload(&cluster.hosts[1]).text();
+    assert!(report.contains(r#""old_keys":["alpha"]"#), "{report}");
+    for serve in private {
+        serve.end_by(Signal::TERM).code(0);
+    }
     cluster.stop();
 }
 

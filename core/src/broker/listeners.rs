@@ -45,6 +45,17 @@ impl Listener {
     }
 }
 
+/// What a reload reaches of the private pools.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PrivatePools<'a> {
+    None,
+    /// The worker and the listener of this pool.
+    Named(&'a str),
+    /// The listeners that follow their layout file. They would adopt its guests a second later anyway, but only by
+    /// taking part can they confirm a revocation before the reload ends.
+    FollowingListeners,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listeners(BTreeMap<Peer, Listener>);
 
@@ -99,11 +110,15 @@ impl Listeners {
         }
     }
 
-    /// The listeners that take part in a reload of the `named` pool, or of all public pools. The listener of a private
-    /// pool reads the layout only if it has guests, and otherwise reports the default state.
-    pub(super) fn reloading<'a>(&'a self, named: Option<&'a str>) -> impl Iterator<Item = (Peer, &'a Listener)> {
-        let takes_part =
-            move |one: &Listens| !one.is_private || (one.layout.text.is_some() && named == Some(&one.pool));
+    /// The listeners that take part in a reload. The listener of a private pool reads the layout only if it has guests,
+    /// and otherwise reports the default state.
+    pub(super) fn reloading<'a>(&'a self, private: PrivatePools<'a>) -> impl Iterator<Item = (Peer, &'a Listener)> {
+        let is_reached = move |one: &Listens| match private {
+            PrivatePools::None => false,
+            PrivatePools::Named(pool) => pool == one.pool,
+            PrivatePools::FollowingListeners => one.follows_guests,
+        };
+        let takes_part = move |one: &Listens| !one.is_private || (one.layout.text.is_some() && is_reached(one));
         let all = self.0.iter().map(|(peer, listener)| (*peer, listener));
         all.filter(move |(_, listener)| takes_part(&listener.heartbeat))
     }

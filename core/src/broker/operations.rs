@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::listeners::Listeners;
+use super::listeners::{Listeners, PrivatePools};
 use super::members::Members;
 use super::registry::RegisteredWorker;
 use super::{Action, Shared};
@@ -79,9 +79,9 @@ fn outcome_of(layout: &LayoutState, manage: &Manage) -> (Outcome, String) {
 }
 
 impl Operations {
-    /// The broker, the workers that are not draining, and the listeners. Private pools are excluded, unless the
-    /// pool is `named` and belongs to a `zhit serve`.
-    fn readers<'a>(&'a self, shared: &'a Shared, named: Option<&'a str>) -> impl Iterator<Item = LayoutReader<'a>> {
+    /// The broker, the workers that are not draining, and the listeners. Of the private pools, only those of
+    /// `zhit serve` can be `reached`.
+    fn readers<'a>(&'a self, shared: &'a Shared, reached: PrivatePools<'a>) -> impl Iterator<Item = LayoutReader<'a>> {
         let broker = LayoutReader {
             name: "broker".to_owned(),
             pool: "",
@@ -90,7 +90,7 @@ impl Operations {
             is_silent: false,
         };
         let is_named = move |worker: &RegisteredWorker| {
-            starter_of(worker) == Starter::Serve && named == Some(worker.pool.as_str())
+            starter_of(worker) == Starter::Serve && reached == PrivatePools::Named(&worker.pool)
         };
         let private = shared.registry.workers().filter(move |(_, worker)| is_named(worker));
         let staying = shared
@@ -105,7 +105,7 @@ impl Operations {
             layout: worker.layout.as_deref(),
             is_silent: false,
         });
-        let listeners = self.listeners.reloading(named).map(|(peer, listener)| LayoutReader {
+        let listeners = self.listeners.reloading(reached).map(|(peer, listener)| LayoutReader {
             name: format!("listener {}", listener.heartbeat.pid),
             pool: &listener.heartbeat.pool,
             peer: Some(peer),
@@ -118,7 +118,7 @@ impl Operations {
     /// The processes that have not fully applied the current layout.
     pub(super) fn remarks(&self, shared: &Shared) -> Vec<Remark> {
         let remarks = self
-            .readers(shared, None)
+            .readers(shared, PrivatePools::None)
             .filter(|reader| !reader.is_silent)
             .filter_map(|reader| {
                 let layout = reader
@@ -135,7 +135,9 @@ impl Operations {
 
     /// Whether any process refused its last reload.
     pub(super) fn has_refused(&self, shared: &Shared) -> bool {
-        let mut living = self.readers(shared, None).filter(|reader| !reader.is_silent);
+        let mut living = self
+            .readers(shared, PrivatePools::None)
+            .filter(|reader| !reader.is_silent);
         living.any(|reader| reader.layout.is_some_and(|layout| layout.outcome == Outcome::Refused))
     }
 
@@ -192,8 +194,12 @@ impl Operations {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
         let mut processes = Vec::new();
         let mut actions = Vec::new();
-        let named = manage.pool.as_deref().filter(|pool| !shared.registry.hides(pool, from));
-        for reader in self.readers(shared, named).filter(|reader| is_wanted(reader.pool)) {
+        let reached = match manage.pool.as_deref() {
+            None => PrivatePools::FollowingListeners,
+            Some(pool) if shared.registry.hides(pool, from) => PrivatePools::None,
+            Some(pool) => PrivatePools::Named(pool),
+        };
+        for reader in self.readers(shared, reached).filter(|reader| is_wanted(reader.pool)) {
             processes.push(reader.progress(manage));
             if reader.layout.is_some_and(|layout| !layout.has_accepted(manage.id)) {
                 actions.push(match reader.peer {

@@ -11,13 +11,14 @@ use zhit_core::session::Config;
 use super::HitArgs;
 use crate::cli::hosts::{is_outside, other_hosts};
 use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, PlaceInCluster, ServerAddress, Span};
-use crate::listener::{ListenOptions, Scope, TlsFiles};
+use crate::listener::{Following, ListenOptions, Scope, TlsFiles};
 use crate::os::original_dir;
 
 /// The help heading for the TCP flags.
 const TCP: &str = "With HOST:PORT";
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub(in crate::cli) struct ListenerArgs {
     #[command(flatten)]
     hit: HitArgs,
@@ -46,6 +47,17 @@ pub(in crate::cli) struct ListenerArgs {
     /// slot when it sends its first byte.
     #[arg(hide_short_help = true, long)]
     server_speaks_first: bool,
+    /// On a guest's machine: also reread the key when the layout changes
+    ///
+    /// Hosts refuse a new key until they reload, so install it only after that. By default, a new key needs SIGHUP.
+    #[arg(hide_short_help = true, long)]
+    follow_layout: bool,
+    /// Ignore changes to the layout file until a reload or SIGHUP
+    ///
+    /// By default, a second after the file last changed, a TLS listener adopts its guests, and a listener on a guest's
+    /// machine its hosts too. A missing or invalid file changes nothing.
+    #[arg(hide_short_help = true, long, overrides_with = "follow_layout")]
+    no_follow_layout: bool,
     /// The listener's certificate, in PEM format
     ///
     /// TCP clients then need TLS and a certificate. Also set --tls-key and --tls-clients. If a file changes, zhit reads
@@ -55,7 +67,7 @@ pub(in crate::cli) struct ListenerArgs {
     /// The certificate's private key
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
     tls_key: Option<PathBuf>,
-    /// The CA that signs client certificates
+    /// The CA that signs client certificates, and any revocation lists
     ///
     /// With a layout, the name in a certificate must match an entry under `access`.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
@@ -131,7 +143,11 @@ impl ListenerArgs {
             } else {
                 Scope::Host
             },
-            follows_layout: false,
+            following: match (self.no_follow_layout, self.follow_layout) {
+                (true, _) => Following::Nothing,
+                (_, true) => Following::LayoutAndKey,
+                _ => Following::Layout,
+            },
             grace: GRACE,
             clients_max: usize::MAX,
             timing,

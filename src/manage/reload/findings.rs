@@ -178,13 +178,16 @@ impl<'a> Findings<'a> {
     ) {
         let is_named = self.options.pool.as_ref() == Some(&private.pool);
         self.is_pool_private |= is_named;
-        let is_meant = match self.options.pool {
-            Some(_) => is_named,
+        // Unless the pool is named, only a listener that follows its layout file can have taken part.
+        let has_answered = processes.iter().any(|process| process.pool == private.pool);
+        let has_old_guests = private.admits_guests && !has_answered;
+        let is_skipped = match self.options.pool {
+            Some(_) => is_named && !has_answered,
             // The layout does not describe a private pool, apart from its guests.
-            None => !self.reload.is_layout_only || private.admits_guests,
+            None => !self.reload.is_layout_only || has_old_guests,
         };
-        if is_meant && !processes.iter().any(|process| process.pool == private.pool) {
-            if private.admits_guests {
+        if is_skipped {
+            if has_old_guests {
                 self.omitted.add_unreloaded_pool(private, host.name, host.is_here());
                 report.doubt_keys(&[host.name.to_owned()]);
             } else {

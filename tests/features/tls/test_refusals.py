@@ -1,7 +1,7 @@
 """What a TLS listener says about certificates that it cannot use."""
 
 import pytest
-from support import ROOT, eventually
+from support import ROOT
 
 pytestmark = pytest.mark.needs("openssl")
 
@@ -21,13 +21,3 @@ def test_a_client_learns_why_its_certificate_is_refused(site, flags, explanation
     site.write("web.pem", site.run(*f"openssl req -x509 -newkey ed25519 -nodes -subj /CN=web -keyout - {flags}".split()))
     site.run(*client, env={"ZHIT_CERTIFICATE": "web.pem", "ZHIT_CA": "ca.pem"}, code=1)
     assert f"your certificate {explanation}" in site.log("run")
-
-
-def test_a_listener_warns_that_it_ignores_a_revocation_list(site):
-    site.tls_listener("--wait", "30s")
-    assert "CRL" not in site.log("listener")
-    site.write("index", "")
-    site.write("ca.conf", "[own]\ndatabase = index\ndefault_md = sha256\ndefault_crl_days = 1\n")
-    revoked = site.run("openssl", "ca", "-gencrl", "-config", "ca.conf", "-name", "own", "-cert", "ca.pem", "-keyfile", "ca.key")
-    site.write("ca.pem", (site.folder / "ca.pem").read_text() + revoked)
-    eventually("the warning", lambda: "ignoring the revocation list (CRL)" in site.log("listener"))

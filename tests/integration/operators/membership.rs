@@ -19,7 +19,7 @@ use crate::sockets::tls::Tls;
 const POOLS: &str =
     "pools: {default: {handler: [sh, -c, 'printf $ZHIT_HOST'], slots: 8}, far: {handler: [cat], slots: 8}}\n";
 
-fn listen(machine: &Machine, arguments: &str) -> Process {
+pub(super) fn listen(machine: &Machine, arguments: &str) -> Process {
     let mut listener = start_in_room(&machine.host, &format!("listen --wait {LONG} {arguments}"));
     listener.wait_for_stderr("is a Hit");
     listener
@@ -30,7 +30,7 @@ fn connect(machine: &Machine, socket: &str) -> Client {
 }
 
 /// Sends `x` to an echo, and returns whether it came back. Otherwise the listener has ended the Hit.
-fn is_echoed_over_tls(tls: &Tls, address: &str) -> bool {
+pub(super) fn is_echoed_over_tls(tls: &Tls, address: &str) -> bool {
     let mut stream = StreamOwned::new(tls.client(), TcpStream::connect(address).unwrap());
     stream.write_all(b"E\0\0\0\x01x").unwrap();
     let mut frame = [0; 6];
@@ -82,7 +82,7 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
     beta.host.start_worker(&[]);
     alpha.sh(&format!("zhit ping --wait-ready {LONG} --workers 2")).code(0);
     let tls = Tls::new(&beta.host.room()).unwrap();
-    let mut of_guest = listen(&web, "web.sock --pool default --follow-layout");
+    let mut of_guest = listen(&web, "web.sock --pool default");
     let others = [
         listen(&beta, "far.sock --pool far"),
         listen(&beta, &format!("{} --pool far {}", at[2], tls.listener_flags.join(" "))),
@@ -171,6 +171,69 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
     for machine in [alpha, beta, web] {
         machine.host.stop();
     }
+}
+
+#[test(wide("real time"))]
+fn only_a_guests_listener_with_the_flag_follows_a_new_key_and_it_loses_no_hit() {
+    let [mut alpha, web] = ["alpha", "web"].map(Machine::new);
+    let host = alpha.entry("alpha", &addresses(&["alpha"])[0]);
+    let layout = |keys: &str| format!("{HEAD}{host}access: {{web: {{key: {keys}, pools: [default]}}}}\n{POOLS}");
+    alpha.receive(&layout(&web.key));
+    web.receive(&layout(&web.key));
+    alpha.host.start_worker(&[]);
+    alpha.host.wait_for_slots(8);
+    let mut follower = listen(&web, "web.sock --follow-layout");
+    let mut plain = listen(&web, "plain.sock");
+    let (socket, load) = (web.host.room().join("web.sock"), Load::default());
+    let mut long_hit = Client::connect(&socket);
+    thread::scope(|scope| {
+        let running = Running(&load);
+        for served in &load.served {
+            let (load, socket) = (&load, &socket);
+            scope.spawn(move || {
+                while !load.is_over.load(Ordering::Relaxed) {
+                    assert_eq!(text(Client::connect(socket).ask(b"x")), "alpha");
+                    served.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        let mut keep_going = |what: &str| {
+            running.wait_for_hits(what);
+            (0..20).for_each(|_| assert_eq!(text(long_hit.ask(b"x")), "alpha", "{what}"));
+        };
+        let reload = |keys: &str| {
+            alpha.receive(&layout(keys));
+            alpha
+                .sh(&format!("zhit reload --all --layout-only --wait {LONG}"))
+                .code(0);
+        };
+        let keygen = |file: &str| {
+            web.sh(&format!("zhit keygen --out {file}"))
+                .code(0)
+                .text()
+                .trim_end()
+                .to_owned()
+        };
+        keep_going("Hits with the old key");
+
+        let (new, spare) = (keygen("new"), keygen("spare"));
+        let both = format!("[{new}, {}]", web.key);
+        reload(&both);
+        fs::rename(web.host.room().join("new"), web.key_file()).unwrap();
+        // The spare key of alpha gives both listeners a change to log.
+        web.receive(&layout(&both).replace(&alpha.key, &format!("[{}, {spare}]", alpha.key)));
+        follower.wait_for_stderr(&format!("key is now {new}"));
+        plain.wait_for_stderr("follows its layout file: new address or keys for alpha\n");
+        keep_going("Hits while both keys are listed");
+
+        reload(&new);
+        keep_going("Hits with only the new key");
+    });
+    drop(long_hit);
+    for listener in [follower, plain] {
+        listener.end_by(Signal::TERM).code(0);
+    }
+    alpha.host.stop();
 }
 
 #[test(wide("real time"))]
@@ -267,7 +330,7 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
         machine.receive(&layout(&[&entries[0]]));
     }
     start(&mut alpha);
-    let mut listener = listen(&web, "web.sock --follow-layout");
+    let mut listener = listen(&web, "web.sock");
     let mut running = connect(&web, "web.sock");
     assert_eq!(text(running.ask(b"x")), "alpha");
     let is_served_by = |host: &str| {
@@ -325,7 +388,7 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
 }
 
 #[test(wide("real time"))]
-fn a_guests_listener_only_reports_a_staged_layout() {
+fn a_guests_listener_that_does_not_follow_only_reports_a_staged_layout() {
     let [mut alpha, web] = ["alpha", "web"].map(Machine::new);
     let at = addresses(&["alpha", "next"]);
     let access = format!("access: {{web: {{key: {}, pools: [default]}}}}\n", web.key);
@@ -334,7 +397,7 @@ fn a_guests_listener_only_reports_a_staged_layout() {
     web.receive(&now);
     alpha.host.start_worker(&[]);
     alpha.host.wait_for_slots(8);
-    let mut listener = listen(&web, "web.sock");
+    let mut listener = listen(&web, "web.sock --no-follow-layout");
     assert_eq!(text(connect(&web, "web.sock").ask(b"x")), "alpha");
     web.receive(&staged);
     listener.wait_for_stderr("the layout file has changed (new address or keys for alpha)");
@@ -356,7 +419,10 @@ fn a_reload_that_names_a_private_pool_revokes_the_guests_of_its_tls_listener() {
     let flags = tls.listener_flags.join(" ");
     let mut serve = start_in_room(
         &alpha.host,
-        &format!("serve --listen {} {flags} --per-request -- cat", at[1]),
+        &format!(
+            "serve --listen {} {flags} --no-follow-layout --per-request -- cat",
+            at[1]
+        ),
     );
     serve.wait_for_stderr("ready on");
     alpha.host.wait_for("the listener", |pong| {

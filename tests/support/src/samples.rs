@@ -725,6 +725,7 @@ fn orders() -> Vec<Sample> {
             refusals: "refused 3 callers in the last minute (--max-waiting)".into(),
         }),
         is_private: true,
+        follows_guests: true,
     };
     vec![
         sample("MANAGE", Message::Manage(manage)),

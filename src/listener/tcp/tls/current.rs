@@ -15,6 +15,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use zhit_core::text::decode;
 
 use super::any_certificate::AnyCertificate;
+use super::revocation_lists::RevocationLists;
 use crate::listener::options::TlsFiles;
 use crate::os::read_limited;
 
@@ -31,6 +32,7 @@ pub(super) struct LoadedConfig {
     /// When the listener's own certificate expires, in seconds since 1970.
     pub(super) expires_at: Option<u64>,
     clients: Arc<dyn ClientCertVerifier>,
+    revoked: RevocationLists,
 }
 
 impl LoadedConfig {
@@ -57,8 +59,8 @@ impl LoadedConfig {
             clients.add(certificate).map_err(unusable)?;
         }
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(clients), Arc::clone(&provider));
+        let revoked = RevocationLists::parse(&files.clients, &text_of(&files.clients)?, &clients)?;
         let clients = clients.build().map_err(|error| error.to_string())?;
-        let has_crl = text_of(&files.clients)?.contains("-----BEGIN X509 CRL-----");
         let own = certificates(&files.certificate)?;
         if let Some(Err(webpki::Error::UnsupportedCertVersion)) = own.first().map(EndEntityCert::try_from) {
             let path = files.certificate.display();
@@ -84,17 +86,11 @@ impl LoadedConfig {
         if let Some(trouble) = trouble {
             warn!("the certificate {} {trouble}", files.certificate.display());
         }
-        if has_crl {
-            warn!(
-                "ignoring the revocation list (CRL) in {}, so revoked certificates still work; to lock a client out, delete its entry \
-                 under access in the layout, or replace the CA",
-                files.clients.display()
-            );
-        }
         Ok(Self {
             config: Arc::new(config),
             expires_at,
             clients,
+            revoked,
         })
     }
 
@@ -150,6 +146,7 @@ impl LoadedConfig {
             ),
             error => format!("your certificate is refused: {error}"),
         })?;
+        self.revoked.check(own, others)?;
         Ok(certificate.valid_dns_names().map(str::to_owned).collect())
     }
 }

@@ -1,0 +1,194 @@
+//! How the guests of a TLS listener lose their access.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use rustix::process::Signal;
+use rustls::{ClientConnection, StreamOwned};
+use support::cluster::addresses;
+use support::host::{Process, eventually};
+
+use super::copies::{HEAD, Machine};
+use super::membership::{is_echoed_over_tls, listen};
+use super::{LONG, start_in_room};
+use crate::sockets::tls::Tls;
+
+/// The entry of the test certificate.
+const WEB: &str = "web: {pools: [default]}";
+
+/// A host with an echo, and the certificates for a listener.
+struct Site {
+    alpha: Machine,
+    entry: String,
+    address: String,
+    tls: Tls,
+}
+
+impl Site {
+    fn new(guests: &str) -> Self {
+        let alpha = Machine::new("alpha");
+        let at = addresses(&["alpha", "tls"]);
+        let mut site = Self {
+            entry: alpha.entry("alpha", &at[0]),
+            address: at[1].clone(),
+            tls: Tls::new(&alpha.host.room()).unwrap(),
+            alpha,
+        };
+        site.alpha.receive(&site.layout(guests));
+        site.alpha.host.start_worker(&[]);
+        site.alpha.host.wait_for_slots(4);
+        site
+    }
+
+    fn layout(&self, guests: &str) -> String {
+        let pools = "pools: {default: {handler: [cat], slots: 4}, other: {handler: [cat]}}";
+        format!("{HEAD}{}access: {{{guests}}}\n{pools}\n", self.entry)
+    }
+
+    /// The arguments of a TLS listener.
+    fn arguments(&self, flags: &str) -> String {
+        format!("{} {} {flags}", self.address, self.tls.listener_flags.join(" "))
+    }
+
+    fn wait_for_listener(&self) {
+        self.alpha.host.wait_for("the listener", |pong| {
+            pong.state.iter().any(|state| !state.listeners.is_empty())
+        });
+    }
+
+    fn open_hit(&self) -> Hit {
+        let mut hit = Hit(StreamOwned::new(
+            self.tls.client(),
+            TcpStream::connect(&self.address).unwrap(),
+        ));
+        assert!(hit.is_served());
+        hit
+    }
+
+    fn admits(&self) -> bool {
+        is_echoed_over_tls(&self.tls, &self.address)
+    }
+
+    /// Installs a layout with these guests, and returns the JSON of a successful reload.
+    fn reload(&self, guests: &str) -> String {
+        self.alpha.receive(&self.layout(guests));
+        let reload = format!("zhit reload --all --layout-only --strict --json --wait {LONG}");
+        self.alpha.sh(&reload).code(0).text()
+    }
+
+    fn stop(self, listener: Process) {
+        listener.end_by(Signal::TERM).code(0);
+        self.alpha.host.stop();
+    }
+}
+
+struct Hit(StreamOwned<ClientConnection, TcpStream>);
+
+impl Hit {
+    /// Sends a request, and returns whether its whole reply arrives.
+    fn is_served(&mut self) -> bool {
+        let mut ask = || -> std::io::Result<bool> {
+            self.0.write_all(b"E\0\0\0\x01x")?;
+            loop {
+                let mut head = [0; 5];
+                self.0.read_exact(&mut head)?;
+                self.0.read_exact(&mut vec![0; head[4].into()])?;
+                if head[0] != b'D' {
+                    return Ok(head[0] == b'E');
+                }
+            }
+        };
+        ask().unwrap_or(false)
+    }
+}
+
+/// The listener does not follow its file, so that only the reload can have closed the connection.
+#[test]
+fn a_reload_ends_the_open_hits_of_a_guest_that_loses_its_entry_or_its_pool() {
+    let site = Site::new(WEB);
+    let listener = listen(&site.alpha, &site.arguments("--no-follow-layout"));
+    site.wait_for_listener();
+    for (guests, is_kept) in [
+        ("web: {pools: [default, other], hits: 1}", true),
+        ("web: {pools: [other]}", false),
+        ("ann: {pools: [default]}", false),
+    ] {
+        site.reload(WEB);
+        let mut hit = site.open_hit();
+        site.reload(guests);
+        assert_eq!(hit.is_served(), is_kept, "{guests}");
+        drop(hit);
+        site.alpha.host.wait_for_slots(4);
+    }
+    site.stop(listener);
+}
+
+#[test(wide("real time"))]
+fn a_hosts_listener_follows_only_the_guests_of_a_valid_file() {
+    let site = Site::new(WEB);
+    let listener = listen(&site.alpha, &site.arguments(""));
+    let mut hit = site.open_hit();
+    let other_cluster = site.layout("").replacen("default", "other", 1);
+    for (index, file) in [Some("hosts: ["), Some(""), Some(other_cluster.as_str()), None]
+        .into_iter()
+        .enumerate()
+    {
+        match file {
+            Some(text) => site.alpha.receive(text),
+            None => fs::remove_file(&site.alpha.layout).unwrap(),
+        }
+        eventually("the warning", || {
+            (listener.times_said("ignoring the changed layout") > index).then_some(())
+        });
+        assert!(hit.is_served() && site.admits(), "{file:?}");
+    }
+    let beta = Machine::new("beta").entry("beta", &addresses(&["beta"])[0]);
+    site.alpha
+        .receive(&site.layout("").replace("access:", &format!("{beta}access:")));
+    eventually("the revocation", || (!hit.is_served()).then_some(()));
+    assert!(!site.admits());
+    assert!(listener.has_said("follows its layout file: the guests have changed\n"));
+    site.alpha.receive(&site.layout(WEB));
+    eventually("the admission", || site.admits().then_some(()));
+    site.stop(listener);
+}
+
+/// No reload reaches a machine that is no host.
+#[test(wide("real time"))]
+fn a_gateway_revokes_the_guests_that_its_file_loses() {
+    let gateway = Machine::new("gateway");
+    let own = format!("gateway: {{key: {}, pools: [default]}}", gateway.key);
+    let both = format!("{own}, {WEB}");
+    let site = Site::new(&both);
+    gateway.receive(&site.layout(&both));
+    let listener = listen(&gateway, &site.arguments(""));
+    let mut hit = site.open_hit();
+    gateway.receive(&site.layout(&own));
+    eventually("the revocation", || (!hit.is_served()).then_some(()));
+    assert!(!site.admits());
+    site.alpha.host.wait_for_slots(4);
+    site.stop(listener);
+}
+
+#[test]
+fn a_private_pool_whose_listener_follows_has_revoked_its_guests_when_the_reload_ends() {
+    // Only an operator may use a pool that the layout lacks.
+    let site = Site::new(&format!("web: {{key: {}, operator: true}}", Machine::new("web").key));
+    let command = format!("serve --listen {}", site.arguments("--per-request -- cat"));
+    let mut serve = start_in_room(&site.alpha.host, &command);
+    serve.wait_for_stderr("ready on");
+    site.wait_for_listener();
+    let mut hit = site.open_hit();
+    let report = site.reload("");
+    assert!(report.contains(r#""old_keys":[]"#), "{report}");
+    assert!(!hit.is_served() && !site.admits());
+    // Only the listener has taken part.
+    let all = site
+        .alpha
+        .sh(&format!("zhit reload --all --json --wait {LONG}"))
+        .code(0);
+    let all = all.says("skipped the private pool").text();
+    assert!(all.contains(r#""old_keys":[]"#), "{all}");
+    site.stop(serve);
+}
