@@ -124,7 +124,7 @@ fn a_session_is_announced_after_its_key_on_each_connection() {
 fn each_hit_of_a_kept_connection_decides_for_itself() {
     let host = Host::serving(1, &["--server", "--", server()]);
     let address = addresses(&["listener"]).remove(0);
-    let mut listener = host.zhit(&["listen", &address, "--wait", NEVER]).start();
+    let mut listener = host.zhit(&["listen", &address, "--insecure", "--wait", NEVER]).start();
     listener.wait_for_stderr("is a Hit");
     let mut caller = Caller::on(TcpStream::connect(&address).expect("a connection"));
     caller.send(b'H', "label=\tkeep\nlabel=\nannounce=1");
