@@ -81,7 +81,7 @@ def test_a_binary_without_the_flag_for_calls_still_asks(site):
 
 def test_a_reply_that_is_not_utf8_fails_its_worker_and_keeps_the_earlier_answers(site):
     user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
-    site.worker("--pool", "probes", "--on-broadcast", r"printf '7 YQ==\n\374\n'")
+    site.worker("--pool", "probes", "--on-broadcast", r"printf '7 YQ==\n\374\n'", "--", "cat")
     ask = "sys.modules['zhit._caller.broadcasts'].ask_all('probes', b'x', bytes)"
     equal(user(f"[(got.results, list(got.failed)) for got in [{ask}]]"), [({"alpha/w1/7": b"YQ=="}, ["alpha/w1"])])
 
