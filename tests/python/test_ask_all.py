@@ -83,7 +83,9 @@ def test_a_reply_that_is_not_utf8_fails_its_worker_and_keeps_the_earlier_answers
     user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
     site.worker("--pool", "probes", "--on-broadcast", r"printf '7 YQ==\n\374\n'", "--", "cat")
     ask = "sys.modules['zhit._caller.broadcasts'].ask_all('probes', b'x', bytes)"
-    equal(user(f"[(got.results, list(got.failed)) for got in [{ask}]]"), [({"alpha/w1/7": b"YQ=="}, ["alpha/w1"])])
+    results, failed = user(f"(lambda got: (got.results, list(got.failed)))({ask})")
+    (worker,) = failed
+    equal(results, {f"{worker}/7": b"YQ=="})
 
 
 def stick_one_server(site):

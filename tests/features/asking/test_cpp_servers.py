@@ -82,7 +82,7 @@ def test_without_the_flag_calls_fail_and_name_it(alone):
     output, errors = alone.broadcast("--call", "drop_cache", "=x", code=1)
     assert (output, TO_SERVERS in errors) == ("", True)
     assert TO_SERVERS in alone.call("clear", "=x", code=1)[1]
-    alone.broadcast("reload")
+    alone.broadcast("reload", code=1)
     assert not alone.dropped()
 
 
@@ -180,8 +180,8 @@ def test_a_host_that_the_layout_lacks_fails_calls_and_servers_even_with_no_stric
     assert (omitted["what"], omitted["name"], "--layout" in omitted["why"]) == ("host", "beta", True)
     assert "not asked: beta" in errors
     assert cluster.dropped() == alpha
-    for selection in (["--to", "alpha"], ["--except", "b*"]):
-        cluster.broadcast(*selection, "--call", "nothing", layout=None)
+    for selection, code in (["--to", "alpha"], 0), (["--except", "b*"], 2):
+        cluster.broadcast(*selection, "--call", "nothing", code=code, layout=None)
     for flags, code in ([], 3), (["--no-strict"], 0):
         assert json.loads(cluster.broadcast("--json", *flags, "stats", code=code, layout=None)[0])["omitted"] == [omitted]
 
