@@ -6,6 +6,9 @@ import java.net.ServerSocket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /** How a Hit ends: java -ea Endings class|native ADDRESS. The server is Orders with one slot, or dotnet/library.cpp. */
@@ -25,6 +28,7 @@ final class Endings {
         if (words[0].equals("class")) {
             onlyANormalEndCommits();
             aNormalEndThatCannotCommitThrows();
+            aCallThatStillRunsPreventsTheCommit();
             aClassWithExitNeedsWith();
             aSessionNeverCommits();
         } else {
@@ -62,6 +66,25 @@ final class Endings {
             Zhit.Lost lost = Retries.thrown(Zhit.Lost.class, () -> hit.with(() -> Retries.thrown(Zhit.Failed.class, () -> hit.call("slow"))));
             assert lost.reason.startsWith("cannot commit") : lost;
         }, opened, failure(124), frame('E', "{\"value\":null}\n"));
+    }
+
+    private static void aCallThatStillRunsPreventsTheCommit() throws Exception {
+        var isReading = new CompletableFuture<Void>();
+        var end = new CompletableFuture<Integer>().completeOnTimeout(-1, 20, TimeUnit.SECONDS); // In case `with` waits for the call.
+        var slow = new InputStream() {
+            @Override
+            public int read() {
+                isReading.complete(null);
+                return end.join();
+            }
+        };
+        Zhit.Lost lost = fails(Zhit.Lost.class, hit -> {
+            new Thread(new FutureTask<>(() -> hit.call("size", slow))).start();
+            isReading.join();
+        });
+        end.complete(-1);
+        assert lost.reason.contains("still running") : lost;
+        expect("Lost");
     }
 
     private static void aClassWithExitNeedsWith() throws Exception {

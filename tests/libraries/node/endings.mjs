@@ -47,6 +47,7 @@ await expect("RuntimeError");
 for (const [work, outcome] of [
   [cutUpload("size"), "Lost"],
   [abort("name"), "Lost"],
+  [(instance) => void instance.call("missing").catch(() => {}), "Lost"],
   [(instance) => instance.close(), "RuntimeError"],
   [(instance) => void instance.close(), "RuntimeError"],
 ]) {

@@ -28,7 +28,7 @@ public Zhit open(Object... args) throws IOException {
  * @param args the arguments of the class, as for {@link #open}
  * @return the result of {@code work}
  * @throws E if {@code work} throws it
- * @throws Lost if the Hit ended before it could commit, or if its last call timed out
+ * @throws Lost if the Hit ended before it could commit, or if its last call timed out or is still running
  * @throws IOException as for {@link #open} and {@link #close}
  * @throws IllegalStateException if the class has {@code __exit__} and the Hit has a {@code ttl}, because a session never commits
  */
