@@ -31,6 +31,7 @@ final class Retries {
         }
         retriesACall(words[0], words[1]);
         hangsUpIfCancelledWithoutASlot();
+        hangsUpIfTheCancelCannotFollowALargeRequest();
         System.out.println("done");
     }
 
@@ -59,6 +60,22 @@ final class Retries {
                 assert input.read() < 0 : "the call still waits for a slot";
             }
             assert call.get().mayHaveRun == 0 && upload.available() == DATA.length;
+        }
+    }
+
+    private static void hangsUpIfTheCancelCannotFollowALargeRequest() throws Exception {
+        var control = new Zhit.Control();
+        var request = new byte[32 << 20]; // More than a socket takes.
+        try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+                var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
+            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.ask(request, control)));
+            new Thread(call).start();
+            try (var link = listener.accept(); var input = link.getInputStream()) {
+                input.readNBytes(100);
+                control.cancel();
+                assert input.readNBytes(request.length - 100).length < request.length - 100 : "the request is complete";
+            }
+            call.get();
         }
     }
 

@@ -26,7 +26,8 @@ public byte[] AskWith(byte[] request, CancellationToken cancellationToken)
 /// <param name="cancellationToken">Asks the server to stop. If the server replies nevertheless, the call returns this reply.</param>
 /// <returns>The whole reply.</returns>
 /// <exception cref="OperationCanceledException">
-/// The request was cancelled. The Hit goes on, unless this took longer than <see cref="CancelMilliseconds"/>.
+/// The request was cancelled. The Hit goes on, unless this took longer than <see cref="CancelMilliseconds"/>, or a large first
+/// request was still being sent.
 /// </exception>
 public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
 {
