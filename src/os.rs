@@ -48,7 +48,7 @@ pub use about::{is_dumping_core, number_in_its_container, program_name, resident
 pub use access::check_access;
 pub use archive::{Archive, ArchiveLimits, Inventory};
 pub use cgroup::kills_for_memory;
-pub use debugger::{Debugged, signal_other_threads, thread_named};
+pub use debugger::{Debugged, first_uncaught, signal_other_threads, thread_named, thread_writing_to};
 pub(crate) use descriptors::original_limit;
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use dump::Dump;

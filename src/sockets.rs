@@ -8,6 +8,7 @@
 
 mod accepting;
 mod caller;
+pub mod early_cancel;
 pub mod failed_start;
 pub mod handover;
 mod leaving;

@@ -100,6 +100,8 @@ pub trait Line {
 
     /// The method that the server is running, or an empty string if there is none or it is unknown.
     fn method(&self) -> String;
+    /// The host of the worker, which keeps the reports.
+    fn host(&self) -> &str;
     /// Builds a message from the server's name and what it did.
     fn describe(&self, done: impl Display) -> String;
     /// Explains why the server closed the line. Returns `None` if the server is still exiting, because the worker will
@@ -402,6 +404,13 @@ impl Dialogue {
         self.stop(now, allowed, line);
     }
 
+    /// Cancels the request, and leaves the server only the time that it would have after the deadline.
+    pub fn expire(&mut self, now: Moment, line: &mut impl Line) {
+        if self.is_replying() {
+            self.stop(now, line.kill_after().unwrap_or(self.grace), line);
+        }
+    }
+
     /// Abandons the line on the next turn, without blaming the server.
     pub fn cut_off(&mut self, now: Moment, line: &mut impl Line) {
         self.is_cut_off = true;
@@ -448,12 +457,13 @@ impl Dialogue {
             return None;
         }
         let report = line.notify_hung(now, self.grace);
-        if line.kill_after().is_some() {
-            return Some(line.describe("has not ended this Hit in time, so zhit kills it"));
-        }
-        let grace = format_duration(self.grace);
-        let text = line.describe(format_args!("has not ended this Hit for {grace}: it counts as hung"));
-        Some(with_report(text, report.as_deref()))
+        let text = if line.kill_after().is_some() {
+            line.describe("has not ended this Hit in time, so zhit kills it")
+        } else {
+            let grace = format_duration(self.grace);
+            line.describe(format_args!("has not ended this Hit for {grace}: it counts as hung"))
+        };
+        Some(with_report(text, report.as_deref(), line.host()))
     }
 
     /// If a debugger paused the server during an expired timeout of length `span`, returns the new deadline. The
@@ -604,10 +614,10 @@ pub fn during(method: &str, text: String) -> String {
     }
 }
 
-/// Adds the path of a report, if there is one, to a sentence about a server.
-pub fn with_report(text: String, report: Option<&Path>) -> String {
+/// Adds the path of a report, if there is one, to a sentence about a server. The reader may be on another host.
+pub fn with_report(text: String, report: Option<&Path>, host: &str) -> String {
     match report {
-        Some(path) => format!("{text}; see the report {}", path.display()),
+        Some(path) => format!("{text}; see the report {} on {host}", path.display()),
         None => text,
     }
 }

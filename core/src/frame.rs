@@ -237,6 +237,20 @@ pub fn is_one_request(bytes: &[u8]) -> bool {
     matches!(first, Ok(Some(Frame::Body { last: true, .. }))) && rest.is_empty()
 }
 
+/// If these first bytes of a client hold a whole request and then its cancellation, returns where that `C` frame ends.
+pub fn end_of_cancelled_request(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    loop {
+        let ([kind, length @ ..], payload) = rest.split_first_chunk::<HEAD_BYTES>()?;
+        let length = u32::from_be_bytes(*length);
+        begin(*kind, length).ok()?;
+        rest = payload.get(length as usize..)?;
+        if *kind == LAST {
+            return Some(bytes.len() - rest.strip_prefix(&cancel(1)[..])?.len());
+        }
+    }
+}
+
 /// Whether these bytes are exactly one `M` frame, which an empty one may precede.
 pub fn are_methods(bytes: &[u8]) -> bool {
     let is_one =

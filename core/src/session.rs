@@ -126,6 +126,8 @@ pub struct Config {
     pub server_speaks_first: bool,
     /// Whether the user numbers its requests from 1, even in a Hit that earlier clients have used.
     pub counts_from_one: bool,
+    /// See [`Session::on_request_skipped`].
+    pub has_skipped_request: bool,
     /// Whether the user sends just one request, so that messages need not mention later ones.
     pub has_one_request: bool,
     /// Whether the client waits for a program that ends with the Hit (rule H6). A socket's caller has already left by
@@ -160,6 +162,7 @@ impl Default for Config {
             listener: 0,
             server_speaks_first: false,
             counts_from_one: false,
+            has_skipped_request: false,
             has_one_request: false,
             awaits_exit: false,
             fails_fast: false,
@@ -489,11 +492,28 @@ impl Session {
         }
     }
 
+    /// The user's first request was answered without reaching the Hit, so the user's later numbers are one higher.
+    pub const fn on_request_skipped(&mut self) {
+        self.config.has_skipped_request = true;
+    }
+
+    /// The user's number for this request of the Hit.
+    pub const fn number_for_user(&self, seq: u64) -> u64 {
+        let number = seq.saturating_sub(self.number_offset());
+        number.saturating_add(self.config.has_skipped_request as u64)
+    }
+
+    /// The Hit's number for this request of the user.
+    pub const fn number_in_hit(&self, number: u64) -> u64 {
+        let number = number.saturating_sub(self.config.has_skipped_request as u64);
+        number.saturating_add(self.number_offset())
+    }
+
     /// The [ledger](Self::ledger) with the user's numbers.
     pub fn ledger_for_user(&self) -> Ledger {
         let ledger = self.ledger();
-        let [first, answered, maybe] =
-            [ledger.first, ledger.answered, ledger.maybe].map(|seq| seq.saturating_sub(self.number_offset()));
+        let first = ledger.first.saturating_sub(self.number_offset());
+        let [answered, maybe] = [ledger.answered, ledger.maybe].map(|seq| self.number_for_user(seq));
         Ledger {
             first,
             answered,
@@ -742,6 +762,7 @@ impl Session {
             } else {
                 self.exchange.call_report.map(Calls::interrupted)
             },
+            expires_request: false,
         };
         (self.route(), Message::Close(close))
     }
@@ -862,7 +883,7 @@ impl Session {
             // Rule N6: the slot has not answered, so the deadline counts from the lease.
             return Some(lease.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
         }
-        if !self.is_outstanding() || self.is_held_by_debugger() {
+        if !self.is_outstanding() || self.are_timers_paused() {
             return None;
         }
         let hit = self.phase.open_hit()?;
@@ -880,6 +901,11 @@ impl Session {
         let always = self.send_timer.due_at().min(self.checked_at + self.config.interval);
         let others = [due_at, self.request_deadline(), self.direct_deadline()];
         others.into_iter().flatten().chain([always]).min()
+    }
+
+    /// Whether the request's timers are suspended, according to the slot's latest report.
+    pub fn are_timers_paused(&self) -> bool {
+        self.work().is_some_and(|work| work.state.pauses_timers())
     }
 
     /// Whether a debugger has stopped the handler, according to the slot's latest report.

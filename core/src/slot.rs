@@ -77,6 +77,8 @@ pub enum Action {
     /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace period. Then call
     /// [`Hit::on_end`].
     Stop,
+    /// Move the deadline of the running request, which has been [stopped](Self::Stop), to now.
+    Expire,
     /// The Hit is over: let the handler that served all of it exit, and kill it after the grace period. Then call
     /// [`Hit::on_end`].
     Retire,

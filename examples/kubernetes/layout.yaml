@@ -18,7 +18,6 @@ pools:
     handler:
       server: [/srv/clock]
       kill_memory: 200MiB            # must fit into the worker's container: see "Limit the memory" in README.md
-      live_stacks: true              # stacks without a core file
     crashes: /var/lib/zhit/crashes
     slots: 16                        # threads in each pod
     grace: 60s                       # how long the Hits of a pod may take to finish when it is replaced

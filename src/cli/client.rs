@@ -171,8 +171,9 @@ struct HitUseArgs {
     ///
     /// With a KEY, zhit waits for an interactive program to exit, and fails if the program does.
     ///
-    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster
-    /// with keys, a guest can end only its own Hits, while an operator can end any.
+    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. A running
+    /// request's deadline passes at once, so a server with one slot is killed after --kill-after, even if it is still
+    /// working. On a cluster with keys, a guest can end only its own Hits, while an operator can end any.
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local", "label"], conflicts_with_all = OF_REQUESTS)]
     close: Option<HitToClose>,
 }

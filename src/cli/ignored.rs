@@ -167,7 +167,10 @@ impl Rules<'_> {
     fn worker(&mut self, options: &WorkerOptions) {
         self.place(&options.fixed.place);
         if options.fixed.settings.sandbox().is_some() {
-            self.ignore(&["live-stacks"], "in a sandbox, whose stacks come from core files");
+            self.ignore(
+                &["live-stacks", "no-live-stacks"],
+                "in a sandbox, whose stacks come from core files",
+            );
         }
         match &options.reloadable.handler {
             Handler::Server(server) if server.framing == SocketFraming::Raw => {

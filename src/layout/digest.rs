@@ -115,7 +115,9 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
         let is_fixed_for_server = pool.handler.is_started_server() && FIXED_FOR_SERVERS.contains(&setting.name);
         // A pool with any other handler has this setting only if it is true.
         let is_in_marks = setting.name == "fail_on_stderr" && matches!(pool.handler, Handler::Coprocess { .. });
-        if !is_fixed_for_server && !is_in_marks && !FIXED_FOR_POOLS.contains(&setting.name) {
+        // In 0.17.0, false meant the same as a missing key.
+        let is_unhashed = setting.name == "live_stacks" && pool.settings.server.live_stacks == Some(false);
+        if !is_fixed_for_server && !is_in_marks && !is_unhashed && !FIXED_FOR_POOLS.contains(&setting.name) {
             let value = setting.exact_value(&pool.settings);
             lines.push(format!("\n{name}.{}: {value}", setting.name));
         }

@@ -11,7 +11,7 @@ use super::brokers::SharedBrokers;
 use super::guest::HitCountGuard;
 use super::options::ListenOptions;
 use crate::driver::Driver;
-use crate::sockets::Caller;
+use crate::sockets::{Caller, early_cancel};
 
 /// A Hit whose slot is on another host, or cannot take the connection.
 pub(super) struct ProxiedHit {
@@ -27,14 +27,17 @@ impl ProxiedHit {
     pub(super) fn new(
         now: Moment,
         connection: OwnedFd,
-        read: Bytes,
-        driver: Driver,
+        mut read: Bytes,
+        mut driver: Driver,
         guest: HitCountGuard,
         options: &ListenOptions,
     ) -> Box<Self> {
+        let has_skipped = early_cancel::skip(&connection, &mut read, options.framing);
         let mut caller = Caller::new(now, connection, options.framing, options.idle).after_loan(read, true);
         caller.limit_uploads(driver.session.config.timeout);
-        if !driver.session.config.origin.is_empty() {
+        if has_skipped {
+            caller.answer_skipped_request(&mut driver.session);
+        } else if !driver.session.config.origin.is_empty() {
             caller.expect_request_within(FIRST_REQUEST_SILENCE_MAX);
         }
         Box::new(Self {

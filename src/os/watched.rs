@@ -137,11 +137,11 @@ fn too_many(dir: &Path) -> String {
     )
 }
 
-/// Whether the kernel or zhit gives this name to a core file: `core`, `core.4711`, `core.python3.4711` or `core.w1`.
+/// Whether the kernel gives this name to a core file: `core`, `core.4711` or `core.python3.4711`.
 fn is_core_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let last = name.strip_prefix("core.").and_then(|rest| rest.rsplit('.').next());
-    name == "core" || last.is_some_and(|last| last.trim_start_matches('w').parse::<u64>().is_ok())
+    name == "core" || last.is_some_and(|last| last.parse::<u64>().is_ok())
 }
 
 fn id_of(found: &Metadata) -> FileId {
@@ -199,7 +199,6 @@ mod tests {
             "a.log",
             "core",
             "core.4711",
-            "core.w1",
             "w1-4711.zhit.txt",
         ] {
             fs::write(at(name), "x").unwrap();

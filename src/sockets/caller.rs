@@ -19,7 +19,7 @@ use zhit_core::text::SANDBOX_HINT;
 use zhit_core::{Exit, frame};
 
 use super::leaving::LeavingConnection;
-use super::stream::Stream;
+use super::stream::{Stream, copy_first_bytes};
 use crate::net::Interest;
 use crate::runtime::START_WORKER;
 
@@ -28,6 +28,8 @@ const STDERR_TAIL_BYTES: usize = 2048;
 
 const LATE_UPLOAD: &str = "the Hit is over: the deadline passed while the client still sent a request that has failed; \
                            raise the timeout, or store the upload in a file first";
+
+const CANCELLED_EARLY: &str = "cancelled while it waited for a slot; it did not run";
 
 /// The prefix of a call's reply when the method raised an error (docs/calls.md).
 const RAISED: &[u8] = b"{\"error\":";
@@ -166,7 +168,7 @@ impl Caller {
 
     /// Tracks when the current upload began, excluding the wait for a slot and any time in a debugger.
     fn follow_upload(&mut self, now: Moment, session: &Session) {
-        let restarts = |upload: Upload| upload.seq != session.seq() || session.is_held_by_debugger();
+        let restarts = |upload: Upload| upload.seq != session.seq() || session.are_timers_paused();
         if !session.is_mid_request() || !session.is_open() {
             self.upload = None;
         } else if self.upload.is_none_or(restarts) {
@@ -215,6 +217,13 @@ impl Caller {
         }
     }
 
+    /// Answers a first request that was [cancelled early](super::early_cancel), and that the session never sees.
+    pub fn answer_skipped_request(&mut self, session: &mut Session) {
+        let (code, text) = Status::Cancelled.to_failure(CANCELLED_EARLY);
+        self.stream.write(frame::failed(code, text));
+        session.on_request_skipped();
+    }
+
     /// Sets the time of the last activity, from before this process received the connection.
     pub const fn set_active_at(&mut self, at: Moment) {
         self.active_at = at;
@@ -243,7 +252,7 @@ impl Caller {
         let asked = self.take_requests(now, session, out);
         session.flush(now, out);
         self.follow_upload(now, session);
-        if self.give_replies(session) || asked || session.is_held_by_debugger() {
+        if self.give_replies(session) || asked || session.are_timers_paused() {
             self.active_at = now;
         }
         if self.stream.is_broken() {
@@ -286,8 +295,21 @@ impl Caller {
         if self.framing == SocketFraming::Raw {
             self.left_at.get_or_insert(now);
         } else {
+            self.take_last_cancel(now, session, out);
             session.abandon(out);
             self.mark_ended();
+        }
+    }
+
+    /// Passes on a `C` frame that the client sent just before it closed the connection.
+    fn take_last_cancel(&self, now: Moment, session: &mut Session, out: &mut Outbox) {
+        if !session.is_outstanding() || !self.decoder.is_between_frames() {
+            return;
+        }
+        let mut unread = Bytes::from([&self.input[..], &copy_first_bytes(&self.stream)].concat());
+        if let Ok(Some(Frame::Cancel(request))) = Decoder::default().next(&mut unread) {
+            session.cancel(session.number_in_hit(request));
+            session.flush(now, out);
         }
     }
 
@@ -379,11 +401,11 @@ impl Caller {
             match self.decoder.next(&mut self.input) {
                 Ok(Some(Frame::Body { bytes, last })) => self.piece = Some((bytes, last)),
                 Ok(Some(Frame::Cancel(request))) => {
-                    session.cancel(request.saturating_add(session.number_offset()));
+                    session.cancel(session.number_in_hit(request));
                     session.flush(now, out);
                 }
                 Ok(Some(Frame::Stop(request))) => {
-                    self.stops.asked = request.saturating_add(session.number_offset());
+                    self.stops.asked = session.number_in_hit(request);
                     session.stop_request(self.stops.asked);
                     session.flush(now, out);
                 }
@@ -506,8 +528,7 @@ impl Caller {
             && work.seq > session.answered()
             && std::mem::replace(&mut self.stops.confirmed, work.seq) != work.seq
         {
-            self.stream
-                .write(frame::stop(work.seq.saturating_sub(session.number_offset())));
+            self.stream.write(frame::stop(session.number_for_user(work.seq)));
         }
     }
 
@@ -668,7 +689,11 @@ pub fn keep_tail(tail: &mut BytesMut, bytes: &[u8], most: usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
     use std::os::unix::net::UnixStream;
+
+    use zhit_core::protocol::message::{CloseReason, Message, Opened};
+    use zhit_core::session::Config;
 
     use super::*;
     use crate::sockets::handover::has_begun;
@@ -680,6 +705,28 @@ mod tests {
         assert!(!has_begun(&caller));
         caller.end(&Over::new(Exit::Lost, "nothing ran"));
         assert!(has_begun(&caller));
+    }
+
+    #[test]
+    fn a_cancel_counts_even_if_the_connection_closes_right_behind_it() {
+        let (connection, mut client) = UnixStream::pair().unwrap();
+        let (now, mut out) = (Moment::ZERO, Outbox::new());
+        let mut caller = Caller::new(now, connection.into(), SocketFraming::Zhit, None);
+        let opened = Opened {
+            first_seq: 1,
+            ..Opened::default()
+        };
+        let mut session = Session::in_slot_thread(now, &opened, Config::default());
+        // This is the state after a loan.
+        session.resume_request(now, true);
+        client.write_all(&frame::cancel(1)).unwrap();
+        drop(client);
+        caller.on_hangup(now, &mut session, &mut out);
+        let first_reason = out.iter().find_map(|(_, message)| match message {
+            Message::Close(close) => Some(close.reason),
+            _ => None,
+        });
+        assert_eq!(first_reason, Some(CloseReason::CancelRequest));
     }
 
     #[test]

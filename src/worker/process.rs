@@ -6,7 +6,7 @@
 //! | `info` | the record of a process, which owns all the other parts |
 //! | `memory` | the memory that the process shares with its worker |
 //! | `calls` | reads the method names that the process reports in that memory |
-//! | `crash` | what the process says there about its own crash |
+//! | `crash` | the fatal signal of a process that is held |
 //! | `hang` | the slots and threads that hang |
 //! | `debugger` | tracks the debuggers that are attached to the process |
 //! | `last_output` | what the process has printed during a Hit |

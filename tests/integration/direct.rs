@@ -463,6 +463,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
         ack: first_ack(),
         note: String::new(),
         calls: None,
+        expires_request: false,
     })
 }
 

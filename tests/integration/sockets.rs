@@ -33,6 +33,7 @@ mod servers;
 mod sessions;
 mod slow_callers;
 mod storm;
+mod stuck_calls;
 mod supervision;
 mod tcp;
 pub(crate) mod tls;

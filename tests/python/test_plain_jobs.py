@@ -75,7 +75,7 @@ def crash_of(future):
     assert isinstance(error, zhit.Lost)
     text, _, path = str(error).partition("; see the report ")
     lines = [
-        line for line in pathlib.Path(path.partition(";")[0]).read_text().splitlines() if "plain_work" in line or line.startswith("Slot")
+        line for line in pathlib.Path(path.partition(" on ")[0]).read_text().splitlines() if "plain_work" in line or line.startswith("Slot")
     ]
     assert "method crash" in str(lines)
     return error.code, re.sub(r"\w*\d\w*", "N", "\n".join([text, *lines]))

@@ -183,7 +183,7 @@ def test_a_crash_is_reported_and_replayed_and_leaves_the_template(site):
     assert re.match("Lost: .*signal 11", lost)
     again, second = user(f"pool.call('run', {IDS!r})")
     equal((again, len({template, first, second})), (template, 3))
-    report = Path(re.search(r"see the report (\S+);", lost)[1])
+    report = Path(re.search(r"see the report (\S+) on ", lost)[1])
     # Threads of the worker write the report and the record.
     eventually("the report exists", report.exists)
     found = eventually("the report has the command", lambda: re.search(r"\S+ -m zhit\.replay .*\.zhit", report.read_text()))

@@ -501,6 +501,7 @@ impl World {
                             ack: AckPoint::default(),
                             note: String::new(),
                             calls: None,
+                            expires_request: false,
                         };
                         world.with_slot(index, |slot, out| {
                             slot.hit().expect("the slot serves no Hit").on_end(

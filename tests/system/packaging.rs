@@ -31,7 +31,7 @@ fn the_units_of_servers_keep_crash_reports() {
         ] {
             assert!(unit.lines().any(|found| found == line), "{name} lacks {line}");
         }
-        // If the unit set this limit, zhit would neither rename core files nor limit their size.
+        // If the unit set this limit, zhit would neither remove core files nor limit their size.
         assert!(!unit.contains("LimitCORE="), "{name}");
     }
 }

@@ -16,7 +16,7 @@ pub(crate) fn trials() -> Vec<Test> {
             a_crashed_server_leaves_a_report_about_its_threads_and_hits,
         ),
         test(
-            &["core files"],
+            &["gdb", "core files"],
             a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file,
         ),
         test(&["gdb"], the_stacks_of_a_hung_server_are_read_before_it_is_killed),
@@ -59,8 +59,12 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
         .map(|rest| &rest[..rest.find(',').unwrap_or(0)]);
     let is_named = threads.any(|thread| text.contains(&format!("Thread 1 (Thread {thread} ")));
     assert!(is_named, "{text}");
-    let core_file = site.host.room().join("core.w1");
-    assert!(core_file.exists(), "the core file is renamed");
+    let files = fs::read_dir(site.host.room()).expect("a directory");
+    let names: Vec<_> = files.map(|file| file.expect("a file").file_name()).collect();
+    assert!(
+        !names.iter().any(|name| name.to_string_lossy().starts_with("core")),
+        "{names:?}"
+    );
     stop(site);
 }
 
@@ -75,13 +79,7 @@ fn a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file() {
         let site = site_on(host, "1", "");
         let lost = site.host.client(&["k"]).run().code(6);
         assert_eq!(fs::read_to_string(file).expect("the user's file"), "mine");
-        let uses_pid = fs::read_to_string("/proc/sys/kernel/core_uses_pid").is_ok_and(|text| text != "0\n");
-        let expected = if uses_pid {
-            "/core.w1".to_owned()
-        } else {
-            format!("/{name} has its name; rename")
-        };
-        wait_for_text(&report_in(&lost.stderr), &expected);
+        wait_for_text(&report_in(&lost.stderr), "in call (");
         stop(site);
     }
 }

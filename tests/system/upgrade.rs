@@ -8,7 +8,8 @@ use std::path::Path;
 use harness::Test;
 use rustix::process::Signal;
 use support::cluster::{Cluster, addresses};
-use support::host::{Host, Process, eventually};
+use support::host::{Host, NEVER, Process, eventually, signal};
+use support::reports::{id_of_hit, wait_for_text};
 use support::site::{Client, Reply, SocketHost, compile, server, text};
 
 use crate::tls::{self, Encrypted};
@@ -62,6 +63,23 @@ pub(crate) fn trials() -> Vec<Test> {
             servers_of_the_previous_release_serve,
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
+        upgrade(a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host),
+        prepared(
+            "upgrade::a_new_worker_holds_the_crash_of_an_old_header",
+            || {
+                needs::check("gdb")?;
+                release::previous_sources().map_err(str::to_owned)
+            },
+            a_new_worker_holds_the_crash_of_an_old_header,
+        ),
+        prepared(
+            "upgrade::an_old_worker_holds_the_crash_of_the_new_header",
+            || {
+                needs::check("gdb")?;
+                release::previous_program().map_err(str::to_owned)
+            },
+            an_old_worker_holds_the_crash_of_the_new_header,
+        ),
         prepared(
             "upgrade::servers_of_old_workers_ask_each_other",
             || {
@@ -585,6 +603,69 @@ fn hits_on_an_old_host_can_be_listed_and_closed_by_id(old: &str) {
     alpha.client(&["--close", id]).run().code(0);
     cluster.hosts[1].wait_for_slots(SLOTS);
     cluster.hosts.into_iter().for_each(Host::stop);
+}
+
+/// The operator is on the other host. An old broker does not send the new field of CLOSE, and an old worker ignores it.
+fn a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host(old: &str) {
+    for (operator, broker, worker) in [(old, NEW, NEW), (NEW, old, NEW), (NEW, NEW, old)] {
+        let mut cluster = Cluster::new(&["alpha", "beta"]);
+        for (host, program) in cluster.hosts.iter_mut().zip([operator, broker]) {
+            host.install(program);
+            host.start_broker(&[]);
+        }
+        let beta = &mut cluster.hosts[1];
+        beta.install(worker);
+        beta.start_worker(&["--processes", "1", "--server", "--", server()]);
+        beta.wait_for_slots(1);
+        let pid = beta.client(&["i"]).run().code(0).text();
+        let caller = beta.client(&["--timeout", NEVER, "h"]).start();
+        beta.worker().wait_for_stderr(": hangs");
+        let alpha = &cluster.hosts[0];
+        let close = alpha.client(&["--close", &id_of_hit(alpha), "--wait", NEVER]).start();
+        let beta = &mut cluster.hosts[1];
+        if (broker, worker) != (NEW, NEW) {
+            eventually("the Hit is over", || {
+                beta.zhit(&["ping", "--hits"])
+                    .run()
+                    .text()
+                    .contains(" ends ")
+                    .then_some(())
+            });
+            signal(pid.trim().parse().expect("a pid"), Signal::KILL);
+        }
+        close.wait().code(0);
+        caller.wait().code(6);
+        assert_ne!(beta.client(&["i"]).run().code(0).text(), pid);
+        cluster.hosts.into_iter().for_each(Host::stop);
+    }
+}
+
+/// Crashes this build of the test server without a core file, and waits for the stack of the held process.
+fn holds_crash(worker: &str, flags: &[&str], server: &str) {
+    let mut host = Host::new();
+    host.install(worker);
+    host.start_worker(
+        &[
+            flags,
+            &["--server", "--", "sh", "-c", "ulimit -c 0; exec \"$0\"", server],
+        ]
+        .concat(),
+    );
+    host.wait_for_slots(1);
+    let pid = host.client(&["i"]).run().code(0).text();
+    host.client(&["k"]).run().code(6);
+    let report = host.runtime_dir().join(format!("crashes/w1-{}.zhit.txt", pid.trim()));
+    wait_for_text(&report, "The thread that crashed:");
+    host.stop();
+}
+
+fn a_new_worker_holds_the_crash_of_an_old_header(sources: &Path) {
+    let source = format!("{}/tests/support/site/server.c", sources.display());
+    holds_crash(NEW, &[], &compile("cc", &source, &[]));
+}
+
+fn an_old_worker_holds_the_crash_of_the_new_header(old: &str) {
+    holds_crash(old, &["--live-stacks"], server());
 }
 
 /// These servers are built with their own release's header, so they speak that release's frames.

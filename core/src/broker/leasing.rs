@@ -37,7 +37,7 @@ use super::wants::Wants;
 use crate::protocol::message::{
     ClosedReason, EndHit, EndResult, Ending, Message, Open, Records, RefusalReason, Waiting,
 };
-use crate::protocol::{Attach, HitKey, Moment, Peer, SlotId, WorkerInstance};
+use crate::protocol::{HitKey, Moment, Peer, SlotId, WorkerInstance};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leasing {
@@ -246,7 +246,7 @@ impl Leasing {
             [] if self.recovery.may_be_named(shared.now, end.hit) => EndResult::Unregistered,
             [] => EndResult::Unknown,
             [(hit, slot)] => {
-                shared.abandon(slot, hit, Attach::ANY, format!("{} closed it", end.by));
+                shared.end_by_order(slot, hit, format!("{} closed it", end.by));
                 EndResult::Ending
             }
             _ => EndResult::Ambiguous,

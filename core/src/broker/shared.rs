@@ -156,6 +156,15 @@ impl Shared {
 
     /// Tells a slot to end a Hit. `why` is passed on to the client, and is empty if the client is gone.
     pub(super) fn abandon(&mut self, slot: SlotKey, hit: HitKey, attach: Attach, why: String) {
+        self.send_close(slot, hit, attach, why, false);
+    }
+
+    /// Like [`abandon`](Self::abandon), for a user's order. A request that is still running gets no more time.
+    pub(super) fn end_by_order(&mut self, slot: SlotKey, hit: HitKey, why: String) {
+        self.send_close(slot, hit, Attach::ANY, why, true);
+    }
+
+    fn send_close(&mut self, slot: SlotKey, hit: HitKey, attach: Attach, why: String, expires_request: bool) {
         if let Some(peer) = self.registry.peer_of(slot) {
             let close = Close {
                 hit,
@@ -164,6 +173,7 @@ impl Shared {
                 ack: AckPoint::default(),
                 note: why,
                 calls: None,
+                expires_request,
             };
             self.send(peer, Message::Close(close));
         }

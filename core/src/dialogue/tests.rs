@@ -29,6 +29,7 @@ struct Script {
     is_output_closed: bool,
     events: Vec<DialogueEvent>,
     hangs: u32,
+    report: Option<PathBuf>,
 }
 
 impl Line for Script {
@@ -92,7 +93,10 @@ impl Line for Script {
     }
     fn notify_hung(&mut self, _: Moment, _: Duration) -> Option<PathBuf> {
         self.hangs += 1;
-        None
+        self.report.clone()
+    }
+    fn host(&self) -> &'static str {
+        "alpha"
     }
     fn method(&self) -> String {
         String::new()
@@ -262,6 +266,21 @@ fn the_process_of_one_hit_has_until_after_its_deadline() {
     bench.dialogue.cancel_now(at(0), &mut bench.line);
     let why = nothing("has not ended this Hit in time, so zhit kills it");
     assert_eq!([bench.turn(1), bench.turn(2)], [None, Some((None, why))]);
+}
+
+#[test]
+fn an_expired_request_loses_its_process_soon_and_the_error_names_the_report() {
+    for timeout in [None, Some(Duration::from_secs(600))] {
+        let mut bench = Bench::new(SocketFraming::Zhit, 0);
+        bench.line.kill_after = Some(Duration::from_secs(1));
+        bench.line.report = Some("/crashes/w1-7.zhit.txt".into());
+        bench.begin(0, "", timeout);
+        bench.feed(true);
+        bench.dialogue.cancel_now(at(0), &mut bench.line);
+        bench.dialogue.expire(at(1), &mut bench.line);
+        let why = "has not ended this Hit in time, so zhit kills it; see the report /crashes/w1-7.zhit.txt on alpha";
+        assert_eq!([bench.turn(1), bench.turn(2)], [None, Some((None, nothing(why)))]);
+    }
 }
 
 #[test]

@@ -120,3 +120,21 @@ fn a_long_text_is_cut_between_characters() {
     };
     assert!(matches!(&frames[..], [Frame::Failed { code: 1, text }] if text.ends_with('ü')));
 }
+
+#[test]
+fn only_a_whole_first_request_with_its_own_cancellation_is_cancelled() {
+    let request = b"D\0\0\0\x01aE\0\0\0\x01b";
+    let cancelled = [request, &cancel(1)[..]].concat();
+    assert_eq!(
+        end_of_cancelled_request(&[&cancelled[..], b"E"].concat()),
+        Some(cancelled.len())
+    );
+    for length in 0..cancelled.len() {
+        assert_eq!(end_of_cancelled_request(&cancelled[..length]), None, "{length}");
+    }
+    assert_eq!(end_of_cancelled_request(&[request, &cancel(2)[..]].concat()), None);
+    assert_eq!(
+        end_of_cancelled_request(&[&head_of_body(13, true)[..], &cancel(1)].concat()),
+        None
+    );
+}

@@ -378,7 +378,17 @@ wire_enum! {
         Held = 5,
         /// Only in WORKING: the client has [stopped](CloseReason::StopRequest) the request.
         Killing = 6,
+        /// The server has crashed, and is stopped while its stacks are read. The request's timers are suspended, so
+        /// that no deadline hides the crash.
+        Crashed = 7,
     } or Running
+}
+
+impl WorkState {
+    /// Whether the request's timers are suspended in this state.
+    pub const fn pauses_timers(self) -> bool {
+        matches!(self, Self::Held | Self::Crashed)
+    }
 }
 
 /// A request's progress, as reported by its handler.
@@ -416,6 +426,9 @@ pub struct Close {
     /// From a client that leaves a shared Hit: what its call has done (rule H7).
     #[cbor(n(3), default)]
     pub calls: Option<Calls>,
+    /// Set by the broker for `zhit client --close ID`: the running request's deadline is now.
+    #[cbor(n(4), default, skip_if = "fields::is_default")]
+    pub expires_request: bool,
 }
 
 wire_enum! {

@@ -127,7 +127,7 @@ pub fn ledger(session: &Session) -> String {
         NONE_ANSWERED
     };
     let next = all.maybe + 1;
-    let has_sent_all = session.is_complete() && next + session.number_offset() >= session.seq();
+    let has_sent_all = session.is_complete() && session.number_in_hit(next) >= session.seq();
     if has_sent_all || (session.config.has_one_request && all.maybe >= all.first) {
         return results(&all, none_answered);
     }

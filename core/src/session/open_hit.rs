@@ -102,7 +102,7 @@ impl OpenHit {
     pub(super) fn on_working(&mut self, now: Moment, working: Working, first_seq: u64) {
         let runs_earlier_request = working.state != WorkState::Idle && working.seq < first_seq;
         let last = self.work.as_ref().map(|work| work.state);
-        let is_or_was_held = [Some(working.state), last].contains(&Some(WorkState::Held));
+        let is_or_was_held = working.state.pauses_timers() || last.is_some_and(WorkState::pauses_timers);
         if runs_earlier_request || is_or_was_held {
             // The deadline starts when the earlier client's request ends, and restarts when a debugger resumes the
             // handler.

@@ -495,7 +495,7 @@ impl Hit {
         report.progress = progress.cloned();
         if report.state != WorkState::Ending {
             let last = std::mem::replace(&mut report.state, state);
-            if (last == WorkState::Held) != (state == WorkState::Held) {
+            if last.pauses_timers() != state.pauses_timers() {
                 out.push(Action::send_by(self.client.route, self.working(self.opened.attach)));
             }
         }

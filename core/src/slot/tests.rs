@@ -150,6 +150,7 @@ impl Bench {
             Action::TurnAway => "*turn away*".to_owned(),
             Action::Start { .. } => "*start*".to_owned(),
             Action::Stop => "*stop*".to_owned(),
+            Action::Expire => "*expire*".to_owned(),
             Action::Watch(_) => "*watch*".to_owned(),
             Action::SendToProcess(_, message) => format!("*tell {:?}*", message.head().command),
             Action::Retire => "*retire*".to_owned(),
@@ -253,6 +254,7 @@ fn close(attach: u32, reason: CloseReason) -> Message {
         ack: client_ack(1),
         note: String::new(),
         calls: None,
+        expires_request: false,
     })
 }
 
@@ -550,6 +552,24 @@ fn a_slot_that_was_stopped_for_almost_the_ttl_does_not_end_its_hit() {
     bench.now += TTL + INTERVAL / 2;
     bench.slot.on_tick(bench.now, &mut bench.out);
     assert_eq!(bench.state(), "Open");
+}
+
+#[test]
+fn only_a_users_order_expires_a_request_even_one_that_has_outlived_its_client() {
+    for has_client_left in [false, true] {
+        for expires_request in [false, true] {
+            let mut bench = Bench::running();
+            if has_client_left {
+                bench.receive(close(1, CloseReason::Abandoned));
+            }
+            let mut order = close(0, CloseReason::Abandoned);
+            if let Message::Close(close) = &mut order {
+                close.expires_request = expires_request;
+            }
+            bench.receive(order);
+            assert_eq!(bench.done().contains(&"*expire*".to_owned()), expires_request);
+        }
+    }
 }
 
 #[test]

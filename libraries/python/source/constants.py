@@ -16,6 +16,7 @@ RETRY_SECONDS = 0.1  # The pause after the server has run out of files or thread
 SIGNAL_SECONDS = 1.0  # The longest single wait, because Python misses a signal that arrives just before it blocks.
 REPEAT_SECONDS = 1.0  # A second SIGTERM within this time counts as a duplicate that a wrapper forwarded.
 UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimited`. Only its used part takes memory.
+TRACEBACK_DESCRIPTOR_MIN = 500  # If a library closes all descriptors, its next file must not receive a crash's traceback.
 OPTIONS_BYTES = 512  # Enough for a worker's H frame. Longer frames take a slower path.
 KEPT_BYTES = 1 << 23  # How much freed memory each thread may keep for later calls. glibc raises this if the library frees larger blocks.
 STATE_OBJECTS = 1000  # The maximum number of objects to search for reference cycles in a state.

@@ -3,25 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-import faulthandler
 import io
 import os
-import signal
 import sys
 import time
 import traceback
 from typing import Any
 
-from .process import _has_handler
-
 
 def _prepare_log() -> None:
-    """Line-buffers stdout so that output reaches the worker's log at once, and enables Python tracebacks for crashes."""
+    """Line-buffers stdout so that output reaches the worker's log at once."""
     if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # `python -u` needs no change.
         sys.stdout.reconfigure(line_buffering=True)
         _buffer_lines_of_c()
-    if not _has_handler(signal.SIGSEGV):  # Runtimes such as the JVM rely on their own handler during normal operation.
-        faulthandler.enable(2)
 
 
 def _buffer_lines_of_c() -> None:

@@ -34,7 +34,7 @@ from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
 
 if sys.platform != "win32":  # The package imports this file on Windows, too.
-    from fcntl import F_GETFL, fcntl
+    from fcntl import F_DUPFD_CLOEXEC, F_GETFL, F_SETFL, fcntl
     from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
 
 if TYPE_CHECKING:
@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 # #include "descriptors.py"
 # #include "copy_exit.py"
 # #include "logs.py"
+# #include "crashes.py"
 # #include "cycles.py"
 # #include "listener.py"
 # #include "requests.py"

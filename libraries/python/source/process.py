@@ -11,6 +11,7 @@ import time
 from typing import NoReturn
 
 from .constants import REPEAT_SECONDS
+from .crashes import _crashes
 from .logs import _log
 from .state import _process, _servers, _sockets, thread
 
@@ -110,6 +111,7 @@ def _after_fork_in_child() -> None:
     while _sockets:
         _sockets.pop().close()
     _servers.clear()
+    _crashes.leave_pipe()
     if _Sigterm.is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
     _after_fork()

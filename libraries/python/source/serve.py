@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple, NoReturn, overload
 
 from .constants import KEPT_BYTES, UNLIMITED_STACK_BYTES
 from .context import _find_memory
+from .crashes import _crashes
 from .cycles import _large_states
 from .hit import _takes_nothing
 from .lasting_server import _LastingServer
@@ -120,6 +121,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     inherited = find_listener()
     if (_memory := _find_memory()) is not None:
         os.set_inheritable(_memory, False)  # Children of the library must not get it.
+    _crashes.hold(_memory)  # A copy of a template had no memory when it imported this file.
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ

@@ -266,12 +266,13 @@ fn state_name(state: &State) -> &'static str {
         WorkState::Ending | WorkState::Killing => "ends",
         WorkState::Stalled => "hung: no progress",
         WorkState::Held => "held by a debugger",
+        WorkState::Crashed => "crashed",
     }
 }
 
 fn state_cell(state: &State) -> Cell {
     let paint = match state.state {
-        WorkState::Stopped | WorkState::Stalled => Paint::Bad,
+        WorkState::Stopped | WorkState::Stalled | WorkState::Crashed => Paint::Bad,
         WorkState::Ending | WorkState::Killing | WorkState::Held => Paint::Warn,
         WorkState::Idle | WorkState::Running => Paint::Plain,
     };
@@ -313,6 +314,7 @@ pub(crate) fn activity(state: &State) -> Cell {
         WorkState::Running => "runs".into(),
         WorkState::Ending | WorkState::Killing => Cell::painted("ends", Paint::Warn),
         WorkState::Held => Cell::painted("debugged", Paint::Warn),
+        WorkState::Crashed => Cell::painted("crashed", Paint::Bad),
         WorkState::Stopped | WorkState::Stalled => Cell::painted("hung", Paint::Bad),
     }
 }

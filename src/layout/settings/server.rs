@@ -5,7 +5,7 @@ use std::time::Duration;
 use zhit_core::text::human::count;
 
 use super::declaration::{Change, Group, Key, Listing, Role, Setting};
-use super::field::{switch, value};
+use super::field::{negatable, switch, value};
 use crate::layout::handler::SLOTS_MAX;
 use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
 use crate::layout::size::PoolSize;
@@ -36,8 +36,8 @@ pub struct ServerSettings {
     pub has_plain_output: bool,
     /// Whether the error of a lost Hit quotes what its process has printed.
     pub has_output_in_errors: bool,
-    /// Whether stacks are read from a dying process if it will leave no usable core file.
-    pub has_live_stacks: bool,
+    /// See [`has_live_stacks`](Self::has_live_stacks).
+    pub live_stacks: Option<bool>,
     /// A template loads the code once, and each process is a copy of it.
     pub preloads: bool,
 }
@@ -141,17 +141,23 @@ pub(super) fn declarations() -> Vec<Setting> {
                  left in a buffer.",
             ),
         GROUP
-            .setting("live_stacks", Change::Reload, switch(|all| &mut all.server.has_live_stacks))
-            .help("Get the stacks of a crashed or hung server even without a usable core file")
+            .setting("live_stacks", Change::Reload, negatable(|all| &mut all.server.live_stacks))
+            .help("Hold a crashed or hung server to get its stacks; this is the default")
             .details(
-                "gdb or eu-stack reads the dying process, which delays a crash's error and restart by about a second. For crashes, the \
-                 server must use zhit.h or zhit.hpp, which then installs signal handlers that can disturb some libraries. See the notes \
-                 in zhit-worker(1).",
-            ),
+                "Without a usable core file, gdb or eu-stack reads the dying process, which delays a crash's error and restart by about \
+                 a second. To be held after a crash, the server must use zhit's library for C, C++ or Python. See the notes in \
+                 zhit-worker(1).",
+            )
+            .negation("no-live-stacks", "Do not hold a crashed server, and install no signal handlers in C or C++"),
     ]
 }
 
 impl ServerSettings {
+    /// Whether a dying process is held, so that its stacks can be read from it or from a core file.
+    pub fn has_live_stacks(&self) -> bool {
+        self.live_stacks.unwrap_or(true)
+    }
+
     /// The number of slots in a worker, given the `slots` that the user asked for.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Decides whether to read a dying server's stacks from its process rather than from a core file, and reads them.
 //!
-//! A usable core file is always preferred, because a debugger delays the next server about ten times as long. Without
-//! `--live-stacks`, the only process that is read is a hung one whose core file zhit's own limit would truncate.
+//! A usable core file is always preferred, because a debugger delays the next server about ten times as long. With
+//! `--no-live-stacks`, the only process that is read is a hung one whose core file zhit's own limit would truncate.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -48,12 +48,10 @@ pub(super) struct LiveReader {
 
 impl LiveReader {
     /// Decides whether to read the stacks of a crashed or hung process before it ends. Ask only once.
-    pub(super) fn wants(&self, process: &ProcessInfo, dying: &Dying<'_>, core_files: &CoreFiles) -> bool {
-        let is_needed = if process.has_live_stacks {
-            !core_files.expect(dying)
-        } else {
-            !process.is_sandboxed && dying.exceeds_limit_of_zhit()
-        };
+    pub(super) fn wants(&self, process: &ProcessInfo, dying: &mut Dying<'_>, core_files: &CoreFiles) -> bool {
+        let is_needed = !process.is_sandboxed
+            && !core_files.expect(dying)
+            && (process.has_live_stacks || dying.exceeds_limit_of_zhit());
         if !is_needed {
             return false;
         }
@@ -70,11 +68,14 @@ impl LiveReader {
 
     /// Reads the stacks of a stopped process on a new thread, and stores the result in `process`.
     pub(super) fn read(&self, process: &Arc<ProcessInfo>, dying: &Dying<'_>, waker: &Waker) {
-        // /proc does not show whether a process of root has used `PR_SET_DUMPABLE`. Assume so unless the user opted in.
-        let may_be_forbidden = !process.has_live_stacks && geteuid().is_root();
+        // /proc does not show whether a process of root has used `PR_SET_DUMPABLE`. Assume so unless `zhit.h` has
+        // checked.
+        let crash = process.crash();
+        let may_be_forbidden = crash.is_none_or(|crash| crash.is_in_python) && geteuid().is_root();
         let subject = Subject::Stopped {
             pid: process.pid,
             hides_values: dying.is_forbidden || may_be_forbidden,
+            is_overflow: crash.is_some_and(|crash| crash.is_overflow),
         };
         let (budget, info, their_waker) = (Arc::clone(&self.budget), Arc::clone(process), waker.clone());
         let read = move || {

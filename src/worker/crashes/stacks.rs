@@ -12,6 +12,7 @@ use rustix::fs::{Access, MemfdFlags, access, memfd_create};
 use rustix::process::Signal;
 use zhit_core::text::one_line;
 
+use super::overflow;
 use crate::net::{Interest, Poll};
 use crate::os::spawn::SpawnOptions;
 use crate::os::{Stat, search_path, signal_process};
@@ -44,10 +45,22 @@ pub(super) enum Subject {
     Process { pid: u32, start_ticks: u64 },
     /// The stacks of a dying process, which must remain stopped. If core files are forbidden, the values of arguments
     /// may be secret.
-    Stopped { pid: u32, hides_values: bool },
-    /// The stacks in the core file of a crashed process.
-    Core { program: PathBuf, file: PathBuf },
+    Stopped {
+        pid: u32,
+        hides_values: bool,
+        is_overflow: bool,
+    },
+    /// The stacks in the core file of a crashed process. Both files are open, because neither may have a path any more.
+    Core {
+        executable: File,
+        file: File,
+        is_overflow: bool,
+    },
 }
+
+/// The paths by which a tool reaches the two files of [`Subject::Core`].
+const CORE_FILE: &str = "/proc/self/fd/0";
+const EXECUTABLE: &str = "/proc/self/fd/3";
 
 /// The sandbox that a server runs in, and the server's private directory.
 #[derive(Clone, Debug)]
@@ -71,7 +84,8 @@ pub(super) fn read(subject: &Subject, sandbox: Option<&ServerSandbox>) -> Result
     let _ = output
         .rewind()
         .and_then(|()| output.take(REPORT_BYTES_MAX).read_to_end(&mut bytes));
-    judge(subject, result, String::from_utf8_lossy(&bytes).into_owned())
+    let output = overflow::put_outermost_first(String::from_utf8_lossy(&bytes).into_owned());
+    judge(subject, result, output)
 }
 
 /// Only the output shows whether a tool succeeded: gdb exits with 0 even if it cannot attach.
@@ -110,7 +124,7 @@ fn run_first_tool(subject: &Subject, sandbox: Option<&ServerSandbox>, output: &F
         let sandbox_entry = sandbox.map(|ServerSandbox { sandbox, home }| sandbox.enclose_debugger(&mut command, home));
         match sandbox_entry
             .transpose()
-            .and_then(|sandbox_entry| run(&mut command, sandbox_entry, output, longest))
+            .and_then(|sandbox_entry| run(&mut command, subject, sandbox_entry, output, longest))
         {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("cannot run {name}: {error}")),
@@ -130,14 +144,18 @@ fn run_first_tool(subject: &Subject, sandbox: Option<&ServerSandbox>, output: &F
 /// Runs a tool that writes to `output`. Returns whether it finished in time.
 fn run(
     command: &mut Command,
+    subject: &Subject,
     sandbox_entry: Option<SandboxEntry>,
     output: &File,
     longest: Duration,
 ) -> io::Result<bool> {
     // Otherwise the tools would download symbols.
     command.env("DEBUGINFOD_URLS", "");
-    let null = File::open("/dev/null")?;
-    let files = [null.try_clone()?, output.try_clone()?, output.try_clone()?, null];
+    let (first, last) = match subject {
+        Subject::Core { executable, file, .. } => (file.try_clone()?, executable.try_clone()?),
+        Subject::Process { .. } | Subject::Stopped { .. } => (File::open("/dev/null")?, File::open("/dev/null")?),
+    };
+    let files = [first, output.try_clone()?, output.try_clone()?, last];
     // If the tool has not finished, dropping this value kills it.
     let mut tool = GroupLeader::start(command, SpawnOptions::of(files.map(Into::into)), sandbox_entry)?;
     tool.exclude_from_peak();
@@ -154,9 +172,16 @@ fn gdb(subject: &Subject) -> Command {
         command.args(["-iex", "set print frame-arguments none"]);
     }
     command.args(["-nx", "-batch", "-ex", &stacks]);
+    if let Subject::Stopped { is_overflow: true, .. } | Subject::Core { is_overflow: true, .. } = subject {
+        for text in overflow::gdb_commands() {
+            command.args(["-ex", &text]);
+        }
+    }
     match subject {
-        Subject::Process { pid, .. } | Subject::Stopped { pid, .. } => command.args(["-p", &pid.to_string()]),
-        Subject::Core { program, file } => command.arg(program).arg(file),
+        Subject::Process { pid, .. } | Subject::Stopped { pid, .. } => {
+            command.args([&format!("/proc/{pid}/exe"), "-p", &pid.to_string()])
+        }
+        Subject::Core { .. } => command.args([EXECUTABLE, CORE_FILE]),
     };
     command
 }
@@ -166,7 +191,7 @@ fn eu_stack(subject: &Subject) -> Command {
     command.args(["-n", FRAMES_MAX]);
     match subject {
         Subject::Process { pid, .. } | Subject::Stopped { pid, .. } => command.args(["-p", &pid.to_string()]),
-        Subject::Core { program, file } => command.arg("-e").arg(program).arg("--core").arg(file),
+        Subject::Core { .. } => command.args(["-e", EXECUTABLE, "--core", CORE_FILE]),
     };
     command
 }

@@ -1,10 +1,10 @@
-//! What a server says about its own crash, with `--live-stacks`.
+//! The crash of a server that is held before it dies.
 
-/// A fatal signal, as `zhit.h` announces it before the process dies.
+/// A fatal signal, as `zhit.h` announces it, or as the worker finds it in a Python server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crash {
     pub(crate) signal: i32,
-    /// The `pthread_t` of the thread that got it, and the kernel's id for that thread.
+    /// The `pthread_t` of the thread that got it, or 0 if unknown, and the kernel's id for that thread.
     pub(crate) thread: u64,
     pub(crate) thread_id: u32,
     /// The address at which the thread was interrupted; 0 if unknown.
@@ -12,4 +12,6 @@ pub(crate) struct Crash {
     pub(crate) is_overflow: bool,
     /// Whether the process has forbidden core files with `PR_SET_DUMPABLE`.
     pub(crate) is_secret: bool,
+    /// Whether Python's `faulthandler` has caught it. Only the signal and the thread's id are then known.
+    pub(crate) is_in_python: bool,
 }

@@ -104,11 +104,6 @@ impl Debugger {
         self.checks().held_at
     }
 
-    /// Whether the server has finished starting.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.checks().is_ready
-    }
-
     /// Whether the process had children when the server became ready, as a wrapper does.
     pub(crate) fn has_children(&self) -> bool {
         !self.checks().started.is_empty()

@@ -21,7 +21,7 @@ pub(crate) struct ProcessInfo {
     pub(crate) start_ticks: u64,
     /// Whether it runs in a sandbox. If so, zhit does not trust its account of what it ran.
     pub(crate) is_sandboxed: bool,
-    /// Set with `--live-stacks`, except in a sandbox, where no debugger can read a process.
+    /// Unset with `--no-live-stacks`, and in a sandbox, where no debugger can read a process.
     pub(crate) has_live_stacks: bool,
     pub(crate) debugger: Debugger,
     /// The shared memory for lent connections, which shows which requests are running.
@@ -45,6 +45,8 @@ pub(crate) struct ProcessInfo {
     pub(crate) is_crash_counted: AtomicBool,
     /// The deadline for reading its stacks, or the time when the last read finished.
     read_until: Mutex<Option<Moment>>,
+    /// Set once the supervisor has found a Python server in its crash.
+    pub(crate) python_crash: OnceLock<Crash>,
     /// The stacks that were read while it was stopped before its end, or why that failed.
     pub(crate) live_stacks: OnceLock<Result<String, String>>,
     /// Its exit status, and a description for messages.
@@ -70,6 +72,7 @@ impl ProcessInfo {
             is_killed_for_client: AtomicBool::new(false),
             is_crash_counted: AtomicBool::new(false),
             read_until: Mutex::default(),
+            python_crash: OnceLock::new(),
             live_stacks: OnceLock::new(),
             end: OnceLock::new(),
         }
@@ -81,7 +84,7 @@ impl ProcessInfo {
         self.is_sandboxed && self.read_until().is_some()
     }
 
-    /// With `--live-stacks`, lets `zhit.h` stop the process at a fatal signal, or forbids that.
+    /// With live stacks, lets `zhit.h` stop the process at a fatal signal, or forbids that.
     pub(crate) fn allow_stop(&self, is_allowed: bool) {
         if self.has_live_stacks
             && let Some(memory) = &self.memory
@@ -90,12 +93,13 @@ impl ProcessInfo {
         }
     }
 
-    /// The fatal signal that `zhit.h` has announced.
+    /// The fatal signal at which the process is held.
     pub(crate) fn crash(&self) -> Option<Crash> {
         if !self.has_live_stacks {
             return None;
         }
-        self.memory.as_ref()?.crash()
+        let announced = self.memory.as_ref()?.crash();
+        announced.or_else(|| self.python_crash.get().copied())
     }
 
     /// Whether zhit killed it for exceeding its memory limit. It may not have exited yet.

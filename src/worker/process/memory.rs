@@ -30,6 +30,8 @@ const RETIRES: usize = 2;
 const CALLS: usize = 3;
 /// The process that may stop itself at a fatal signal. The words of a [`Crash`] follow (`zhit_crash_` in `zhit.h`).
 const MAY_STOP: usize = 4;
+/// The worker's descriptor of the pipe for a Python server's last traceback, or 0.
+const TRACEBACK_PIPE: usize = 11;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -117,6 +119,11 @@ impl LoanMemory {
         self.words.store(MAY_STOP, pid.unwrap_or(0).into());
     }
 
+    /// Tells a Python server which of the worker's descriptors to open for its last traceback.
+    pub fn offer_traceback_pipe(&self, number: u32) {
+        self.words.store(TRACEBACK_PIPE, number.into());
+    }
+
     /// The fatal signal that the server has announced.
     pub(crate) fn crash(&self) -> Option<Crash> {
         let word = |index| self.words.load(MAY_STOP + index);
@@ -129,6 +136,7 @@ impl LoanMemory {
             instruction: word(4),
             is_overflow: word(5) != 0,
             is_secret: word(6) != 0,
+            is_in_python: false,
         })
     }
 

@@ -68,7 +68,7 @@ impl HangCheck {
             now,
             state,
             handler.progress(),
-            is_waiting || is_new || state == WorkState::Held,
+            is_waiting || is_new || state.pauses_timers(),
         );
         hit.on_handler_state(state, handler.progress(), out);
         self.finish(now, state)
@@ -79,7 +79,7 @@ impl HangCheck {
         let request = loan.lent.request();
         let is_new = self.lent_request.replace(request) != Some(request);
         let state = loan.state();
-        let is_excused = is_new || loan.lent.awaits_caller() || state == WorkState::Held;
+        let is_excused = is_new || loan.lent.awaits_caller() || state.pauses_timers();
         let state = self.stall.update(now, state, loan.lent.progress(), is_excused);
         self.finish(now, state)
     }

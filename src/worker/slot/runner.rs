@@ -361,6 +361,14 @@ impl HandlerRunner {
         }
     }
 
+    /// Moves the deadline of a stopped request to now. Only a server may run until its deadline; an ordinary program
+    /// was already signalled.
+    pub(super) fn expire(&mut self) {
+        if let Some(connection) = self.server() {
+            connection.expire(clock::now());
+        }
+    }
+
     /// Keeps the handler for another Hit or lets it exit. Call this when its Hit is over and no request is running.
     pub(super) fn retire(&mut self) {
         self.handler = match std::mem::take(&mut self.handler) {

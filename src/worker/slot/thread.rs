@@ -280,6 +280,7 @@ impl SlotThread {
                             self.io.runner.kill_unless_ended();
                         }
                     }
+                    Action::Expire => self.io.runner.expire(),
                     Action::Retire => {
                         if let Some(loan) = self.connection.take_loan() {
                             self.io.drop_loan(loan);

@@ -78,7 +78,7 @@ def servers(site):
 
 def report_of(site, error):
     """Returns the report that an error names, as soon as it has been written."""
-    path = site.folder / re.search(r"see the report ([^;]+)", str(error))[1]
+    path = site.folder / re.search(r"see the report (.+?) on ", str(error))[1]
     return eventually("the report is written", lambda: path.exists() and path.read_text())
 
 

@@ -42,7 +42,7 @@ def report_of_page(site, address, document):
 def replay(site, pool, report, code):
     """Returns the methods and their outcomes."""
     file = re.search(r"--replay (\S+)", report)[1]
-    eventually("the record is written", lambda: Path(file).exists() and Path(file).read_bytes().endswith(b".zhit.txt"))
+    eventually("the record is written", lambda: Path(file).exists() and b".zhit.txt on " in Path(file).read_bytes())
     before = len(site.log("run"))
     site.run("zhit", "client", "--pool", pool, "--wait", "60s", "--replay", file, code=code)
     return re.findall(r"client: request \d+, ([^;\n]+)", site.log("run")[before:])

@@ -26,6 +26,8 @@ static void merely_waits(zhit_hit *hit) { while (!zhit_cancelled(hit)) poll(0, 0
 static void dereferences_null(void) { *(volatile int *)0 = 1; }
 static int recurses(volatile char *above) { volatile char frame[256] = {*above}; return recurses(frame) + frame[1]; }
 static void overruns_buffer(void) { char buffer[8]; for (volatile char *at = buffer;; at++) *at; }
+static void fails_check(void) { raise(SIGTRAP); }
+static void *overflows(void *unused) { recurses(""); return NULL; }
 static void keeps_secret(int pin) { abort(); }
 
 /* Tries to reply as soon as another thread announces its crash (zhit_crash_.number), and blocks the signal. */
@@ -56,6 +58,10 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "lose")) must_lose_change = 1;
     if (!strcmp(request, "null")) dereferences_null();
     if (!strcmp(request, "recurse")) recurses("");
+    if (!strcmp(request, "trap")) fails_check();
+    pthread_t thread;
+    if (!strcmp(request, "thread") && !pthread_create(&thread, NULL, overflows, NULL)) pthread_join(thread, NULL);
+    if (!strcmp(request, "child")) system("sh -c 'kill -SEGV $$'");
     if (!strcmp(request, "overrun")) overruns_buffer();
     if (!strcmp(request, "secret")) keeps_secret(47114711);
     if (!strcmp(request, "outlive")) outlives_crash(hit);
@@ -99,7 +105,7 @@ def loss(address: str, *requests: str) -> str:
 
 def report(site: Site, error: str, awaited: str) -> str:
     """Returns the report that an error or a log names, once it contains this text."""
-    found = re.search(r"see the report ([^;\n]+)", error)
+    found = re.search(r"see the report (.+?) on ", error)
     assert found, error
     path = site.folder / found[1]
     eventually(f"the report has {awaited!r}", lambda: path.exists() and awaited in path.read_text())

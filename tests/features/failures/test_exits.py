@@ -116,7 +116,7 @@ def test_a_memory_limit_that_replaces_every_server_is_logged_once(site: Site) ->
 def test_a_replay_does_not_claim_a_repair_that_it_has_not_seen(site: Site, handler: tuple[str, ...], verdict: str) -> None:
     error = loss(serve(site, "--record-failed", "records"), "crash")
     record = Path(report(site, error, "--replay ").split("--replay ")[1].splitlines()[0])
-    eventually("the record is written", lambda: record.exists() and record.read_bytes().endswith(b".zhit.txt"))
+    eventually("the record is written", lambda: record.exists() and b".zhit.txt on " in record.read_bytes())
     site.start("zhit", "worker", "--pool", "debug", "--", *handler, preexec_fn=without_core_files)
     site.run("zhit", "client", "--pool", "debug", "--wait", "60s", "--replay", record, code=1)
     assert verdict in site.log("run") and "no longer" not in site.log("run")
@@ -129,6 +129,6 @@ def test_the_commands_of_a_report_replay_the_crash_in_the_servers_cluster(site: 
     text = report(site, loss(str(site.folder / "shop.sock"), "crash"), "its own pool: ")
     replay, start = (shlex.split(re.findall(pattern, text)[0]) for pattern in (r"zhit .* --replay .*", r"its own pool: (.*) SERVER"))
     record = Path(replay[-1])
-    eventually("the record is written", lambda: record.exists() and record.read_bytes().endswith(b".zhit.txt"))
+    eventually("the record is written", lambda: record.exists() and b".zhit.txt on " in record.read_bytes())
     site.start(*start, server(), preexec_fn=without_core_files)
     site.run(*replay, "--wait", "20s", code=6)

@@ -1,8 +1,9 @@
-"""With --live-stacks, a report has its stacks even if the server leaves no usable core file."""
+"""A report has its stacks even if the server leaves no usable core file."""
 
 from __future__ import annotations
 
 import re
+import resource
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.needs("cc", "gdb")
 
 CRASHED = "The thread that crashed:\n"
 HUNG = "The hung thread of slot w1/1:\n"
-ADVICE = "use --live-stacks"
+ADVICE = "remove --no-live-stacks"
 
 
 def serve(site: Site, *flags: str, limit: Callable[[], None] = without_core_files, path: str = "") -> str:
@@ -50,7 +51,7 @@ def hang(site: Site, awaited: str) -> str:
 )
 def test_a_crash_report_begins_with_the_culprit(site: Site, debugger: str, flags: tuple[str, ...]) -> None:
     (site.folder / "bin" / debugger).symlink_to(str(shutil.which(debugger)))
-    address = serve(site, "--live-stacks", *flags, path=str(site.folder / "bin"))
+    address = serve(site, *flags, path=str(site.folder / "bin"))
     error = loss(address, "null")
     assert "has ended (signal 11): SIGSEGV; see the report" in error
     text = report(site, error, CRASHED)
@@ -59,14 +60,14 @@ def test_a_crash_report_begins_with_the_culprit(site: Site, debugger: str, flags
     assert ask(address, "handler").startswith(b"handled by")
 
 
-def test_without_the_option_no_handler_is_installed_and_the_report_names_it(site: Site) -> None:
-    address = serve(site)
+def test_without_live_stacks_no_handler_is_installed_and_the_report_says_so(site: Site) -> None:
+    address = serve(site, "--no-live-stacks")
     assert ask(address, "handler").isdigit()
     assert ADVICE in report(site, loss(address, "null"), "Stacks are missing: core files are forbidden")
 
 
 def test_only_a_stack_overflow_is_called_one(site: Site) -> None:
-    address = serve(site, "--live-stacks", path=with_gdb(site, "echo '#0 frame'"))
+    address = serve(site, path=with_gdb(site, "echo '#0 frame'"))
     error = loss(address, "recurse")
     assert "its stack has overflowed" in error
     report(site, error, "raise the limit: ulimit -s")
@@ -74,18 +75,18 @@ def test_only_a_stack_overflow_is_called_one(site: Site) -> None:
 
 
 def test_arguments_are_omitted_if_core_files_are_forbidden(site: Site) -> None:
-    text = report(site, loss(serve(site, "--live-stacks"), "secret"), CRASHED)
+    text = report(site, loss(serve(site), "secret"), CRASHED)
     assert "keeps_secret (pin=...)" in text and "47114711" not in text, text
 
 
 @pytest.mark.needs("core files")
 def test_a_usable_core_file_is_preferred(site: Site) -> None:
-    text = report(site, loss(serve(site, "--live-stacks", limit=with_default_core_limit), "null"), "^ crashed here")
-    assert "Core file (kept" in text and CRASHED not in text and "zhit_on_crash_" not in text, text
+    text = report(site, loss(serve(site, limit=with_default_core_limit), "null"), "^ crashed here")
+    assert "Program terminated with signal SIGSEGV" in text and CRASHED not in text and "zhit_on_crash_" not in text, text
 
 
 def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
-    address = serve(site, "--live-stacks", "--slots", "2", path=with_gdb(site, "echo '#0 frame'"))
+    address = serve(site, "--slots", "2", path=with_gdb(site, "echo '#0 frame'"))
     with ThreadPoolExecutor() as threads:
         other = threads.submit(loss, address, "outlive")
         eventually("the other request runs", lambda: "awaiting the crash" in site.log("worker"))
@@ -93,42 +94,62 @@ def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
 
 
 def test_a_server_dies_of_its_signal_even_if_the_handler_is_entered_again(site: Site) -> None:
-    address = serve(site, "--live-stacks", path=with_gdb(site, "echo '#0 frame'"))
+    address = serve(site, path=with_gdb(site, "echo '#0 frame'"))
     assert "has ended (signal 11)" in loss(address, "lose", "null")
 
 
 def test_a_deadline_that_passes_during_the_hold_does_not_hide_the_crash(site: Site) -> None:
     # The debugger starts after the request, so it outlasts the deadline.
-    serve(site, "--live-stacks", "--processes", "1", path=with_gdb(site, "sleep 3; echo '#0 frame'"))
+    serve(site, "--processes", "1", path=with_gdb(site, "sleep 3; echo '#0 frame'"))
     client = site.start("zhit", "client", "--timeout", "2s", "null", stderr=subprocess.PIPE)
     error = client.communicate()[1]
-    assert client.returncode == 6 and "SIGSEGV" in str(error), error
+    assert client.returncode == 6 and "SIGSEGV" in str(error) and "debugger" not in str(error), error
 
 
 def test_a_debugger_that_prints_no_frame_has_failed(site: Site) -> None:
-    address = serve(site, "--live-stacks", path=with_gdb(site, "echo 'ptrace: Operation not permitted.'"))
+    address = serve(site, path=with_gdb(site, "echo 'ptrace: Operation not permitted.'"))
     report(site, loss(address, "null"), 'Stacks are missing: gdb printed no frame ("ptrace: Operation not permitted.")')
 
 
 def test_a_hung_server_is_read_before_it_is_aborted(site: Site) -> None:
-    serve(site, "--live-stacks", "--processes", "1")
+    serve(site, "--processes", "1")
     assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
 
 
-def test_without_the_option_a_hung_server_is_not_read_if_core_files_are_forbidden(site: Site) -> None:
-    serve(site, "--processes", "1")
+def test_without_live_stacks_a_hung_server_is_not_read_if_core_files_are_forbidden(site: Site) -> None:
+    serve(site, "--no-live-stacks", "--processes", "1")
     assert ADVICE in hang(site, "Stacks are missing: core files are forbidden")
 
 
 @pytest.mark.needs("core files")
-def test_without_the_option_a_hung_server_is_read_if_it_exceeds_the_limit_of_zhit(site: Site) -> None:
-    ask(serve(site, "--processes", "1", limit=with_default_core_limit), "huge")
+def test_without_live_stacks_a_hung_server_is_read_if_it_exceeds_the_limit_of_zhit(site: Site) -> None:
+    ask(serve(site, "--no-live-stacks", "--processes", "1", limit=with_default_core_limit), "huge")
     assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
     assert not list(site.folder.glob("core*"))
 
 
 @pytest.mark.needs("core files")
-def test_a_large_hung_server_keeps_its_core_file_if_that_is_small(site: Site) -> None:
+def test_a_large_hung_server_gets_a_core_file_if_that_is_small(site: Site) -> None:
     ask(serve(site, "--processes", "1", limit=with_default_core_limit), "cache")
-    assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
-    assert list(site.folder.glob("core*"))
+    text = hang(site, HUNG)
+    assert "never_returns" in first_stack(text, HUNG) and "Program terminated with signal" in text, text
+    assert not list(site.folder.glob("core*"))
+
+
+def test_a_trap_is_held_and_still_ends_the_server(site: Site) -> None:
+    error = loss(serve(site), "trap")
+    assert "SIGTRAP" in error and "fails_check" in first_stack(report(site, error, CRASHED), CRASHED)
+
+
+def test_a_missed_crash_lists_an_overflow_among_its_causes(site: Site) -> None:
+    report(site, loss(serve(site), "thread"), "a stack overflow on a thread that the library started")
+
+
+@pytest.mark.parametrize("limit", [without_core_files, pytest.param(with_default_core_limit, marks=pytest.mark.needs("core files"))])
+def test_the_report_of_an_overflow_shows_the_calling_code(site: Site, limit: Callable[[], None]) -> None:
+    def with_small_stack() -> None:
+        limit()
+        resource.setrlimit(resource.RLIMIT_STACK, (1 << 20, 1 << 20))
+
+    label = "The outermost frames of the stack that overflowed:\n"
+    assert " in call (" in first_stack(report(site, loss(serve(site, limit=with_small_stack), "recurse"), label), label)

@@ -258,7 +258,7 @@ def rows() -> list[Row]:
         Row("timing.patience", "7m", restarts=ROLES),
         Row("pool.handler.full_trial", True, SERVER),
         Row("pool.handler.output_in_errors", True, SERVER),
-        Row("pool.handler.live_stacks", True, SERVER),
+        Row("pool.handler.live_stacks", False, SERVER),
         Row("client.pool", "default"),
         Row("pool.listen.max_waiting", 7),
         Row("pool.listen.insecure", True, also=TCP, restarts=SERVE),

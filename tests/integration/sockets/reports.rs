@@ -8,9 +8,14 @@ use support::site::{Reply, SocketHost, server, text};
 
 #[test]
 fn a_server_can_forbid_its_core_file() {
-    let site = site("1", "ulimit -S -c 0;");
+    let site = site("1", "ulimit -c 0;");
     let lost = site.host.client(&["--label", "/order/7", "k"]).run().code(6);
-    let text = wait_for_text(&report_in(&lost.stderr), "Stacks are missing: ");
+    // With a debugger, the stacks come from the process.
+    let report = report_in(&lost.stderr);
+    let text = eventually("the end of the report", || {
+        let text = fs::read_to_string(&report).ok();
+        text.filter(|text| text.contains("Stacks are missing: ") || text.contains("The thread that crashed:"))
+    });
     assert!(text.contains(": /order/7\n"), "{text}");
     let files = fs::read_dir(site.host.room()).expect("a directory");
     let names: Vec<_> = files.map(|file| file.expect("a file").file_name()).collect();

@@ -87,6 +87,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
             ack: AckPoint::default(),
             note: String::new(),
             calls: None,
+            expires_request: false,
         };
         slot.on_message(now, Message::Open(open), out);
         slot.on_message(now, Message::Close(close), out);

@@ -250,6 +250,7 @@ impl World {
                         handler.stop(now);
                     }
                 }
+                Action::Expire => {}
                 Action::Retire | Action::Watch(_) | Action::SendToProcess(..) | Action::TurnAway => {
                     unreachable!("the simulation has no co-processes, and clients name no process to watch")
                 }

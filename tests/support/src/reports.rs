@@ -26,8 +26,17 @@ pub fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
 /// Extracts the report's path from an error message.
 pub fn report_in(message: &str) -> PathBuf {
     let (_, rest) = message.split_once("see the report ").expect(message);
-    let path = rest.split([')', ';', '\n']).next().unwrap_or_default();
+    let (path, _host) = rest.split_once(" on ").expect(message);
     PathBuf::from(path)
+}
+
+/// The id of the only Hit that `zhit ping --hits` lists.
+pub fn id_of_hit(host: &Host) -> String {
+    eventually("the Hit in the list", || {
+        let listed = host.zhit(&["ping", "--hits"]).run().text();
+        let is_id = |word: &&str| word.len() == 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+        listed.split_whitespace().find(is_id).map(str::to_owned)
+    })
 }
 
 #[track_caller]

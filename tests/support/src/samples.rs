@@ -564,6 +564,7 @@ fn life() -> Vec<Sample> {
             ack: ACK,
             note: "root on alpha closed it".to_owned(),
             calls: Some(CALLS),
+            expires_request: reason == CloseReason::Abandoned,
         })
     };
     vec![

@@ -11,7 +11,7 @@ use crate::protocol::message::{
     self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Withdraw,
 };
 use crate::protocol::tables::{Table, cell};
-use crate::protocol::{Attempt, Incarnation, SlotId, Term, WorkerId};
+use crate::protocol::{Attach, Attempt, Incarnation, SlotId, Term, WorkerId};
 use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;

@@ -146,6 +146,13 @@ impl Hit {
             _ => Ok(()),
         };
         self.end_on_violation(result, out);
+        // The Hit may have been over before, because a stuck request often outlives its client.
+        if matches!(message, Message::Close(close) if close.expires_request && attach == Attach::ANY)
+            && self.is_over()
+            && self.is_running()
+        {
+            out.push(Action::Expire);
+        }
     }
 
     fn on_client(

@@ -2,9 +2,6 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
-
-use rustix::fs::{Mode, OFlags};
 
 const ELF_CLASS: u64 = 4;
 const ELF_64_BITS: u8 = 2;
@@ -16,15 +13,12 @@ const NOTES_MAX: usize = 8;
 /// A note begins with the sizes of its name and its content, and its type.
 const NOTE_HEAD_BYTES: u64 = 12;
 
-/// The pid that the process had in its own PID namespace; `None` if the file is missing or too short to tell.
-pub(super) fn pid_in(path: &Path) -> Option<u32> {
-    // The server may have put a pipe or a link there.
-    let flags = OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(path, flags, Mode::empty()).ok()?);
-    let int = |start, offset| bytes_at(&file, start, offset).map(u32::from_ne_bytes);
-    let long = |start, offset| bytes_at(&file, start, offset).map(u64::from_ne_bytes);
+/// The pid that the process had in its own PID namespace; `None` if the file is too short to tell.
+pub(super) fn pid_in(file: &File) -> Option<u32> {
+    let int = |start, offset| bytes_at(file, start, offset).map(u32::from_ne_bytes);
+    let long = |start, offset| bytes_at(file, start, offset).map(u64::from_ne_bytes);
     // Follow `e_phoff`, and then `p_offset` of the first segment, which holds the notes.
-    let (mut note, pid_offset) = if bytes_at(&file, 0, ELF_CLASS)? == [ELF_64_BITS] {
+    let (mut note, pid_offset) = if bytes_at(file, 0, ELF_CLASS)? == [ELF_64_BITS] {
         (long(long(0, 32)?, 8)?, 24)
     } else {
         (int(int(0, 28)?.into(), 4)?.into(), 12)

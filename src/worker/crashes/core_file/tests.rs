@@ -22,7 +22,7 @@ impl Bench {
         };
         Self {
             system,
-            files: CoreFiles::new(WorkerId(1)),
+            files: CoreFiles::default(),
             dir: tempfile::tempdir().unwrap(),
         }
     }
@@ -32,7 +32,7 @@ impl Bench {
     }
 
     fn start(&self) -> Allowance {
-        self.files.allow_on(&self.system, self.dir.path())
+        Allowance::on(&self.system, self.dir.path(), false)
     }
 
     /// Writes a core file that ends with its own name.
@@ -51,11 +51,11 @@ impl Bench {
     }
 
     /// A server with this much memory, and the limit with which it started.
-    fn dying<'a>(&'a self, pid: u32, allowance: &'a Allowance, bytes: u64) -> Dying<'a> {
-        let limit = allowance.limit.current.unwrap_or(u64::MAX);
+    fn dying<'a>(&'a self, pid: u32, allowance: &'a mut Allowance, bytes: u64) -> Dying<'a> {
         let dump = Some(Dump {
             bytes,
-            limit,
+            limit: allowance.limit.current.unwrap_or(u64::MAX),
+            hard_limit: u64::MAX,
             is_forbidden: false,
         });
         Dying {
@@ -64,19 +64,26 @@ impl Bench {
             allowance,
             dump,
             is_forbidden: false,
+            has_debugger: true,
         }
     }
 
+    /// Starts a server and holds it. Returns whether its core file is expected, and what was decided about it.
+    fn hold(&self, pid: u32, bytes: u64) -> (bool, Allowance) {
+        let mut allowance = self.start();
+        let is_expected = (self.files).expect_on(&self.system, &mut self.dying(pid, &mut allowance, bytes), |_| true);
+        (is_expected, allowance)
+    }
+
     fn expects(&self, pid: u32, bytes: u64) -> bool {
-        self.files
-            .expect_on(&self.system, &self.dying(pid, &self.start(), bytes))
+        self.hold(pid, bytes).0
     }
 
     fn collect(&self, pid: u32, allowance: &Allowance, has_core_file: bool) -> Result<CoreFile, String> {
         let crashed = Crashed {
             pid,
             inner_pid: INNER_PID,
-            was_allowed: true,
+            was_allowed: allowance.is_enabled_by_zhit || allowance.limit.current != Some(0),
             dir: self.dir.path(),
             allowance,
             has_core_file,
@@ -85,7 +92,7 @@ impl Bench {
     }
 
     fn crash(&self, pid: u32, name: &str) -> Result<CoreFile, String> {
-        let allowance = self.start();
+        let (_, allowance) = self.hold(pid, 0);
         self.dump_of(pid, name);
         self.collect(pid, &allowance, true)
     }
@@ -98,46 +105,72 @@ impl Bench {
         names.sort();
         names
     }
+}
 
-    fn has_kept(&self, name: &str) -> bool {
-        fs::read(self.dir.path().join("core.w1"))
-            .unwrap()
-            .ends_with(name.as_bytes())
+#[test]
+fn the_limit_is_raised_from_the_start_only_if_every_file_has_an_owner() {
+    for (pattern, is_sandboxed, limit) in [
+        ("core", false, 0),
+        ("core", true, CORE_BYTES_MAX),
+        ("|/usr/share/apport/apport", false, CORE_BYTES_MAX),
+        ("core.%e", true, 0),
+    ] {
+        let bench = Bench::new(pattern, false, Some(0));
+        let allowance = Allowance::on(&bench.system, bench.dir.path(), is_sandboxed);
+        assert_eq!(allowance.limit.current, Some(limit), "{pattern} {is_sandboxed}");
     }
 }
 
 #[test]
-fn a_worker_keeps_one_core_file_and_leaves_those_of_other_processes() {
+fn a_dying_server_gets_a_limit_only_if_a_debugger_can_read_its_file() {
+    for (has_debugger, expected) in [(true, Some(CORE_BYTES_MAX)), (false, None)] {
+        let (bench, mut raised) = (Bench::debian_13(), None);
+        let mut allowance = bench.start();
+        let mut dying = Dying {
+            has_debugger,
+            ..bench.dying(7, &mut allowance, 0)
+        };
+        bench.files.expect_on(&bench.system, &mut dying, |limit| {
+            raised = limit.current;
+            true
+        });
+        assert_eq!(raised, expected);
+    }
+}
+
+#[test]
+fn a_file_that_zhit_enabled_is_open_and_removed_but_those_of_other_processes_stay() {
     let bench = Bench::debian_13();
-    assert_eq!(bench.start().limit.current, Some(CORE_BYTES_MAX));
     for name in ["core", "core.1", "core.123"] {
         bench.dump(name);
     }
-    for pid in 10..20 {
-        let file = bench.crash(pid, &format!("core.{pid}")).unwrap();
-        assert!(file.path.ends_with("core.w1") && !file.is_permanent, "{file:?}");
-    }
-    assert_eq!(bench.names(), ["core", "core.1", "core.123", "core.w1"]);
-    assert!(bench.has_kept("core.19"));
+    let core = bench.crash(12, "core.12").unwrap();
+    assert_eq!((pid_in(&core.file), core.describe(Path::new("shop"))), (Some(12), None));
+    assert_eq!(bench.names(), ["core", "core.1", "core.123"]);
 }
 
-/// Otherwise the first report would contain the stacks of the second crash.
 #[test]
-fn a_core_file_is_not_replaced_while_it_is_read() {
-    for (uses_pid, [first, second], left) in [
-        (true, ["core.1", "core.2"], &["core.w1"][..]),
-        (false, ["core", "core"], &["core", "core.w1"]),
-    ] {
-        let bench = Bench::new("core", uses_pid, Some(0));
-        let reading = bench.crash(1, first).unwrap();
-        fs::write(&reading.path, "").unwrap();
-        assert!(bench.crash(2, second).unwrap_err().contains("still reading"));
-        assert_eq!(bench.names(), left);
-        assert_eq!(fs::read(&reading.path).unwrap(), b"");
-        drop(reading);
-        bench.crash(2, second).unwrap();
-        assert!(bench.has_kept(second));
-    }
+fn zhit_enables_no_file_that_would_replace_an_earlier_one() {
+    let bench = Bench::new("core", false, Some(0));
+    bench.dump("core");
+    let (is_expected, allowance) = bench.hold(7, 0);
+    assert!(
+        !is_expected
+            && bench
+                .collect(7, &allowance, false)
+                .unwrap_err()
+                .contains("has its name")
+    );
+    assert_eq!(bench.names(), ["core"]);
+}
+
+#[test]
+fn a_file_stays_if_the_server_has_raised_its_own_limit() {
+    let bench = Bench::debian_13();
+    let allowance = bench.start();
+    bench.dump("core.7");
+    assert!(bench.collect(7, &allowance, true).unwrap().kept.is_some());
+    assert_eq!(bench.names(), ["core.7"]);
 }
 
 /// Pids repeat, above all in containers.
@@ -145,10 +178,10 @@ fn a_core_file_is_not_replaced_while_it_is_read() {
 fn the_file_of_an_earlier_process_with_the_same_pid_stays() {
     let bench = Bench::debian_13();
     bench.dump("core.7");
-    let file = fs::File::open(bench.dir.path().join("core.7")).unwrap();
+    let file = File::open(bench.dir.path().join("core.7")).unwrap();
     file.set_modified(clock::system_time() - 2 * AGE_MAX).unwrap();
     for has_core_file in [true, false] {
-        let why = bench.collect(7, &bench.start(), has_core_file).unwrap_err();
+        let why = bench.collect(7, &bench.hold(7, 0).1, has_core_file).unwrap_err();
         assert!(why.contains("left no core file"), "{why}");
     }
     assert_eq!(bench.names(), ["core.7"]);
@@ -156,51 +189,21 @@ fn the_file_of_an_earlier_process_with_the_same_pid_stays() {
 
 #[test]
 fn an_unfinished_core_file_is_deleted() {
-    let bench = Bench::debian_13();
-    let allowance = bench.start();
-    bench.dump("core.7");
-    assert!(
-        bench
-            .collect(7, &allowance, false)
-            .unwrap_err()
-            .contains("could not finish")
-    );
-    assert!(bench.names().is_empty());
-}
-
-#[test]
-fn five_core_files_of_other_processes_disable_those_of_new_servers() {
-    let bench = Bench::debian_13();
-    for name in ["core.1", "core.2", "core.3", "core.4", "core.w1"] {
-        bench.dump(name);
+    for (uses_pid, name) in [(true, "core.7"), (false, "core")] {
+        let bench = Bench::new("core", uses_pid, Some(0));
+        let (_, allowance) = bench.hold(7, 0);
+        bench.dump_of(7, name);
+        let why = bench.collect(7, &allowance, false).unwrap_err();
+        assert!(why.contains("could not finish"), "{why}");
+        assert!(bench.names().is_empty());
     }
-    fs::write(bench.dir.path().join("core.5"), "a manual page").unwrap();
-    assert_eq!(bench.start().limit.current, Some(CORE_BYTES_MAX));
-    bench.dump("core.6");
-    let allowance = bench.start();
-    assert_eq!(allowance.limit.current, Some(0));
-    // This server's start script changes into the directory.
-    let elsewhere = tempfile::tempdir().unwrap();
-    bench.files.on_end(bench.dir.path());
-    assert_eq!(
-        bench.files.allow_on(&bench.system, elsewhere.path()).limit.current,
-        Some(0)
-    );
-    fs::remove_file(bench.dir.path().join("core.1")).unwrap();
-    assert!(
-        bench
-            .collect(7, &allowance, false)
-            .unwrap_err()
-            .contains("holds 5 or more core files")
-    );
-    assert_eq!(bench.start().limit.current, Some(CORE_BYTES_MAX));
 }
 
 #[test]
 fn with_a_limit_from_outside_every_file_stays() {
     let bench = Bench::new("core", true, None);
     let reading = bench.crash(1, "core.1").unwrap();
-    assert!(reading.is_permanent);
+    assert_eq!(reading.kept.as_ref().unwrap().1, "you delete it");
     bench.crash(2, "core.2").unwrap_err();
     assert_eq!(bench.names(), ["core.1", "core.2"]);
     for pid in 3..9 {
@@ -208,14 +211,14 @@ fn with_a_limit_from_outside_every_file_stays() {
     }
     assert_eq!(bench.start().limit.current, None);
     let overwritten = Bench::new("core", false, None).crash(1, "core").unwrap();
-    assert!(overwritten.path.ends_with("core") && !overwritten.is_permanent);
+    assert_eq!(overwritten.kept.unwrap().1, "the next crash");
 }
 
 #[test]
 fn unpredictable_names_disable_core_files() {
     let bench = Bench::new("core.%e.%t", false, Some(0));
-    let allowance = bench.start();
-    assert_eq!(allowance.limit.current, Some(0));
+    let (is_expected, allowance) = bench.hold(7, 0);
+    assert!(!is_expected && !allowance.is_enabled_by_zhit);
     assert!(
         bench
             .collect(7, &allowance, false)
@@ -242,29 +245,17 @@ fn a_program_that_keeps_core_files_is_named() {
 fn a_file_with_a_shared_name_counts_only_if_it_holds_the_pid() {
     for (pattern, name, limit) in [("core", "core", Some(0)), ("core.%e", "core.shop", None)] {
         let bench = Bench::new(pattern, false, limit);
-        let allowance = bench.start();
+        let (_, allowance) = bench.hold(7, 0);
         bench.dump_of(8, name);
-        assert_eq!(bench.collect(7, &allowance, true).unwrap_err(), REPLACED);
-        assert_eq!(bench.names(), [name], "left for its owner");
-        bench.collect(8, &allowance, true).unwrap();
         for has_core_file in [true, false] {
             assert_eq!(bench.collect(7, &allowance, has_core_file).unwrap_err(), REPLACED);
         }
+        assert_eq!(bench.names(), [name], "left for its owner");
+        bench.collect(8, &allowance, true).unwrap();
         fs::write(bench.dir.path().join(name), "").unwrap();
         assert_eq!(bench.collect(7, &allowance, true).unwrap_err(), UNFINISHED);
         bench.dump_of(INNER_PID, name);
         bench.collect(7, &allowance, true).unwrap();
-    }
-}
-
-#[test]
-fn a_file_may_be_replaced_before_the_debugger_opens_it() {
-    for (limit, name) in [(None, "core"), (Some(0), "core.w1")] {
-        let bench = Bench::new("core", false, limit);
-        let core = bench.crash(7, "core").unwrap();
-        assert!(core.is_source_of(""));
-        bench.dump_of(8, name);
-        assert!(core.is_source_of("[New LWP 7]\n") && !core.is_source_of("[New LWP 8]\n"));
     }
 }
 
@@ -298,8 +289,9 @@ fn a_core_file_is_expected_only_if_zhit_can_read_all_of_it_at_once() {
 #[test]
 fn after_a_failed_core_file_the_next_good_one_restores_trust() {
     let bench = Bench::debian_13();
-    assert!(bench.expects(7, 0));
-    bench.collect(7, &bench.start(), false).unwrap_err();
+    let (is_expected, allowance) = bench.hold(7, 0);
+    assert!(is_expected);
+    bench.collect(7, &allowance, false).unwrap_err();
     assert!(!bench.expects(8, 0));
     bench.crash(8, "core.8").unwrap();
     assert!(bench.expects(9, 0));
@@ -311,12 +303,12 @@ fn only_the_limit_that_zhit_has_set_counts_as_its_own() {
         let bench = Bench::new("core", false, limit);
         Dying {
             is_forbidden,
-            ..bench.dying(7, &bench.start(), bytes)
+            ..bench.dying(7, &mut bench.start(), bytes)
         }
         .exceeds_limit_of_zhit()
     };
     assert!(exceeds(Some(0), CORE_BYTES_MAX, false));
-    assert!(!exceeds(Some(0), CORE_BYTES_MAX - 1, false));
+    assert!(!exceeds(Some(0), CORE_BYTES_MAX - OVERHEAD_BYTES - 1, false));
     assert!(!exceeds(Some(0), CORE_BYTES_MAX, true));
     assert!(!exceeds(Some(CORE_BYTES_MAX), CORE_BYTES_MAX, false));
 }

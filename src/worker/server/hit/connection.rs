@@ -116,6 +116,11 @@ impl ServerConnection {
         self.dialogue.kill_unless_ended(by, &self.line);
     }
 
+    /// See [`Dialogue::expire`].
+    pub fn expire(&mut self, now: Moment) {
+        self.dialogue.expire(now, &mut self.line);
+    }
+
     /// See [`Dialogue::cut_off`].
     pub fn cut_off(&mut self, now: Moment) {
         self.dialogue.cut_off(now, &mut self.line);
@@ -267,8 +272,8 @@ impl RunningHandler for ServerConnection {
     fn state(&self) -> WorkState {
         if self.dialogue.is_cancelled() {
             WorkState::Ending
-        } else if self.dialogue.is_replying() && self.line.claim.is_held(self.dialogue.is_overdue()) {
-            WorkState::Held
+        } else if self.dialogue.is_replying() {
+            self.line.claim.work_state(self.dialogue.is_overdue())
         } else {
             WorkState::Running
         }

@@ -298,6 +298,10 @@ impl Line for SocketLine {
         self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
     }
 
+    fn host(&self) -> &str {
+        self.claim.host()
+    }
+
     fn describe(&self, done: impl Display) -> String {
         format!("{} {done}", self.claim.name())
     }

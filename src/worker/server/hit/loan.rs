@@ -105,8 +105,8 @@ impl Loan {
 
     /// Asks the kernel whether the server is running, or is held by a debugger during a request.
     pub fn state(&self) -> WorkState {
-        if self.lent.is_running() && self.server.line.claim.is_held(false) {
-            WorkState::Held
+        if self.lent.is_running() {
+            self.server.line.claim.work_state(false)
         } else {
             WorkState::Running
         }
@@ -311,7 +311,7 @@ impl LentConnection {
                 has_unread: has_unread || (may_be_stuck && server.is_stopped()),
                 needs_worker: match word.phase {
                     Phase::Lent => first_request == Some(Ordering::Greater),
-                    Phase::Run => has_unread || server.is_held(false),
+                    Phase::Run => has_unread || server.work_state(false).pauses_timers(),
                     _ => false,
                 },
                 is_incomplete: first_request == Some(Ordering::Less),

@@ -77,7 +77,8 @@ impl State {
         } else {
             IRREPLACEABLE
         };
-        self.log(LogLine::Warning(with_report(format!("{how}; {next}"), report)));
+        let text = with_report(format!("{how}; {next}"), report, &self.context.host);
+        self.log(LogLine::Warning(text));
         for id in loss.failed {
             self.fail_preload(
                 id,

@@ -88,7 +88,7 @@ impl State {
         }
         let message = if is_news { verdict.if_news } else { verdict.otherwise };
         let Some((level, text)) = message else { return };
-        let text = with_report(text, report);
+        let text = with_report(text, report, &self.context.host);
         match level {
             Level::Trouble(state) => self.add_trouble(id, state, text),
             Level::Info => self.log(LogLine::Info(text)),

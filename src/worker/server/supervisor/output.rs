@@ -27,6 +27,8 @@ pub(super) struct ServerOutput {
     pub(super) pid: u32,
     /// Set with `--output-in-errors`.
     pub(super) last_output: Option<SharedLastOutput>,
+    /// Output that has arrived by another route, and follows that of the pipe.
+    added: Vec<u8>,
     splitter: Splitter,
 }
 
@@ -49,10 +51,16 @@ impl ServerOutput {
                 output_pipe,
                 pid,
                 last_output,
+                added: Vec::new(),
                 splitter,
             },
             theirs,
         ))
+    }
+
+    /// Adds bytes that the next call of [`pass_on`](Self::pass_on) forwards, as if the process had printed them.
+    pub(super) fn add(&mut self, bytes: &[u8]) {
+        self.added.extend_from_slice(bytes);
     }
 
     /// Forwards new output, or all that remains if the process `has_ended`. `is_new` sees each line, and returns
@@ -68,7 +76,7 @@ impl ServerOutput {
                 info!(target: SERVER_OUTPUT, "server {pid}: {line}");
             }
         };
-        if has_ended {
+        if has_ended || !self.added.is_empty() {
             self.output_pipe.count_unread();
         }
         let mut reads = 0;
@@ -78,6 +86,7 @@ impl ServerOutput {
             self.splitter.split(&bytes, &mut take);
             reads += 1;
         }
+        self.splitter.split(&std::mem::take(&mut self.added), &mut take);
         if has_ended || self.output_pipe.fd().is_none() {
             self.splitter.finish(&mut take);
         }

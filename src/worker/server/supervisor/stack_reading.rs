@@ -78,7 +78,7 @@ pub(super) fn begin(process: &mut SupervisedProcess, reports: &CrashReports, now
         info.debugger.ignore();
         process.leader.signal_leader(Signal::STOP);
     };
-    if reports.read_live_stacks(info, &process.program, stop) {
+    if reports.read_live_stacks(info, &mut process.program, stop) {
         process.stack_reading.on_debugger_started(now);
     } else {
         let action = process.stack_reading.on_left_to_core_file(now);
@@ -89,24 +89,27 @@ pub(super) fn begin(process: &mut SupervisedProcess, reports: &CrashReports, now
 fn perform(action: Action, process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
     match action {
         Action::BeginReading => begin(process, reports, now),
-        Action::Continue => process.leader.signal_leader(Signal::CONT),
+        Action::Continue => resume(process),
         Action::Abort => process.leader.abort(),
-        Action::LetDie(crash) => let_die(process, reports, crash),
+        Action::LetDie(crash) => let_die(process, crash),
         Action::Kill => process.leader.signal(Signal::KILL),
     }
 }
 
-fn let_die(process: &SupervisedProcess, reports: &CrashReports, crash: Option<FatalSignal>) {
-    let info = &process.info;
-    if info.live_stacks.get().is_some_and(Result::is_ok) {
-        reports.forgo_core_file(info, &process.program);
+fn let_die(process: &mut SupervisedProcess, crash: Option<FatalSignal>) {
+    let Some(crash) = crash else {
+        return process.leader.abort();
+    };
+    // Python has no handler that parks a thread, so the signal would end the process before its traceback.
+    if process.info.python_crash.get().is_none() {
+        signal_other_threads(process.info.pid, crash.thread_id, crash.number);
     }
-    if let Some(crash) = crash {
-        signal_other_threads(info.pid, crash.thread_id, crash.number);
-        process.leader.signal_leader(Signal::CONT);
-    } else {
-        process.leader.abort();
-    }
+    resume(process);
+}
+
+fn resume(process: &mut SupervisedProcess) {
+    process.release_traceback();
+    process.leader.signal_leader(Signal::CONT);
 }
 
 /// Becomes readable when a child stops, which its pidfd does not show.

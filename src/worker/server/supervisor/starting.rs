@@ -96,8 +96,7 @@ impl Launcher {
             slots: launch.slots,
             has_plain_output: server_settings.has_plain_output,
             has_output_in_errors: server_settings.has_output_in_errors,
-            has_live_stacks: server_settings.has_live_stacks,
-            core_files: self.servers.reports().core_files(),
+            has_live_stacks: server_settings.has_live_stacks(),
             max_memory: server_settings.max_memory,
             kill_memory: server_settings.kill_memory,
         })

@@ -20,6 +20,7 @@ use super::accept_test::AcceptTest;
 use super::channel::Loading;
 use super::process::SupervisedProcess;
 use super::template::ForkRequest;
+use super::traceback_pipe::TracebackPipe;
 use crate::layout::{Server, ServerAddress};
 use crate::net::{Interest, Poll};
 use crate::os::clock;
@@ -125,6 +126,9 @@ impl WatchedServer {
                 poll.fd(member, Interest::READ);
             }
             process.output.output_pipe.add_to(poll, true);
+            if let Some(pipe) = &process.traceback_pipe {
+                pipe.wait_for(poll);
+            }
         }
         if let Some(connection) = self.active_test().and_then(AcceptTest::awaited) {
             poll.fd(connection, Interest::READ);
@@ -144,6 +148,8 @@ impl WatchedServer {
             .process()
             .is_some_and(|one| one.lingers && one.last_member.is_none());
         let group_check = polls_group.then(|| clock::now() + GROUP_EVERY);
-        earliest(self.active_test().map(AcceptTest::next_deadline), group_check)
+        let pipe = self.process().and_then(|process| process.traceback_pipe.as_ref());
+        let checks = earliest(group_check, pipe.and_then(TracebackPipe::next_deadline));
+        earliest(self.active_test().map(AcceptTest::next_deadline), checks)
     }
 }

@@ -154,6 +154,10 @@ impl Line for ServerLine {
         None
     }
 
+    fn host(&self) -> &'static str {
+        "alpha"
+    }
+
     fn method(&self) -> String {
         String::new()
     }

@@ -468,6 +468,11 @@ fn perform(world: &mut World, index: usize, action: Action) {
                 dialogue.cancel_now(now, line);
             }
         }
+        Action::Expire => {
+            if let Some(Handler { dialogue, line }) = &mut thread.io.handler {
+                dialogue.expire(now, line);
+            }
+        }
         Action::Retire => {
             assert!(thread.connection.loan().is_none(), "a Hit has ended during its loan");
             if let Some(Handler { dialogue, line }) = &mut thread.io.handler {

@@ -122,6 +122,7 @@ impl ForkRequest {
         }
         let channel = template.channel.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
         channel.send(&message, &files)?;
+        let program = Program::of(&command, sandbox_entry.is_some());
         Ok(Self {
             link,
             copy: None,
@@ -129,7 +130,7 @@ impl ForkRequest {
             family,
             home: sandbox_entry.map(|sandbox_entry| sandbox_entry.home),
             output,
-            program: Program::of(&command, &resources.core_files),
+            program,
             memory,
             kill_memory: resources.kill_memory,
             has_live_stacks: resources.has_live_stacks,
@@ -159,7 +160,6 @@ impl ForkRequest {
     ) -> Result<SupervisedProcess, String> {
         let adopt = || {
             let leader = GroupLeader::adopt(copy, self.family, group_record, self.home)?;
-            self.program.protect_from_core_file(copy);
             let (output, memory) = (self.output, self.memory);
             let mut process = SupervisedProcess::of(
                 context,
