@@ -102,7 +102,7 @@ is_closing, exchange, close = threading.Event(), child._Channel.exchange, group.
 child._Channel.exchange = lambda *arguments: (frame for frame in exchange(*arguments) if frame[0] != b"M" or is_closing.wait())
 group.Group.close = lambda self: (is_closing.set(), close(self))
 """
-PID = "import sys, zhit; print(zhit.Pool('model:Model', setup_args=[set(sys.argv[1])]).call('describe')[0])"
+PID = "import sys, zhit; print(zhit.Pool('model:Model', pool='sets', setup_args=[set(sys.argv[1])]).call('describe')[0])"
 
 
 @pytest.fixture(scope="module")
@@ -273,7 +273,7 @@ def test_an_idle_page_loses_its_slot_to_a_job(Model):
 
 @both
 def test_setup_args_choose_the_pool_whatever_the_order_of_a_set(site, mode, Model):
-    with zhit.Pool(Model, setup_args=[set("abcdefgh")], isolated=False) as pool:  # Under pytest, the default is True.
+    with zhit.Pool(Model, pool="sets", setup_args=[set("abcdefgh")], isolated=False) as pool:  # Under pytest, the default is True.
         same, other = (int(site.run(sys.executable, "-c", PID, letters)) for letters in ("hgfedcba", "ab"))
         equal((pool.call(Model.describe)[0] == same, same == other), (mode != "children", False))  # Children are never shared.
 
