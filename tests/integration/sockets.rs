@@ -148,6 +148,7 @@ fn a_reply_that_is_cancelled_halfway_fails() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.send(b"b50000000");
+    client.next();
     client.cancel(1);
     let failed = Reply::Failed(125, "cancelled".to_owned());
     assert!(client.reply() == failed, "the cancelled reply counts as complete");

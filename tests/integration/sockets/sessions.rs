@@ -36,7 +36,8 @@ fn the_end_of_a_hit_is_reported_in_the_callers_own_request_numbers() {
 fn a_caller_cancels_by_its_own_request_numbers() {
     let site = SocketHost::new(1, &[], &[]);
     let mut caller = second_caller(&site);
-    caller.send(b"c");
+    caller.send(b"p");
+    caller.progress();
     caller.cancel(1);
     assert_eq!(caller.reply(), Reply::Failed(1, "cancelled".to_owned()));
     drop(caller);
