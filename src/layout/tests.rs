@@ -440,5 +440,5 @@ fn the_keys_of_the_examples_admit_nobody() {
     );
     let layout = parse("examples.yaml", &text, Some("shop")).unwrap();
     assert_eq!(sample_keys(&layout).count(), 3);
-    assert_eq!(Vec::from_iter(layout.principals().into_keys()), [own]);
+    assert_eq!(layout.principals().into_keys().collect::<Vec<_>>(), [own]);
 }

@@ -115,10 +115,10 @@ impl Greeting {
     /// clients send no options.
     pub(super) fn wait_for_byte(connection: &OwnedFd) -> Greeted {
         match receive(connection, &mut [0], RecvFlags::PEEK) {
+            None => Greeted::NotYet,
             // If the client has only closed the connection for writing, its request is empty.
-            Err(Greeted::Gone) if !has_hung_up(connection) => Greeted::Begins(Options::default()),
-            Ok(_) => Greeted::Begins(Options::default()),
-            Err(greeted) => greeted,
+            Some(0) if has_hung_up(connection) => Greeted::Gone,
+            Some(_) => Greeted::Begins(Options::default()),
         }
     }
 
@@ -127,10 +127,11 @@ impl Greeting {
         let mut first = [0; HEAD_BYTES];
         if self.bytes.is_empty() {
             match receive(connection, &mut first, RecvFlags::PEEK) {
-                Ok(_) if first[0] == OPTIONS => {}
-                Ok(count) if is_proxy_header(&first[..count]) => return Greeted::Wrong(PROXY_REFUSAL.to_owned()),
-                Ok(_) => return Greeted::Begins(Options::default()),
-                Err(greeted) => return greeted,
+                None => return Greeted::NotYet,
+                Some(0) => return Greeted::Gone,
+                Some(_) if first[0] == OPTIONS => {}
+                Some(count) if is_proxy_header(&first[..count]) => return Greeted::Wrong(PROXY_REFUSAL.to_owned()),
+                Some(_) => return Greeted::Begins(Options::default()),
             }
         }
         loop {
@@ -151,19 +152,20 @@ impl Greeting {
             }
             let mut bytes = vec![0; missing];
             match receive(connection, &mut bytes, RecvFlags::empty()) {
-                Ok(count) => self.bytes.extend_from_slice(&bytes[..count]),
-                Err(greeted) => return greeted,
+                None => return Greeted::NotYet,
+                Some(0) => return Greeted::Gone,
+                Some(count) => self.bytes.extend_from_slice(&bytes[..count]),
             }
         }
     }
 }
 
-/// Receives at least one byte without blocking. If there is none, returns the outcome to report as the error.
-fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Result<usize, Greeted> {
+/// Receives without blocking. Returns `None` if nothing has arrived yet, and 0 if the client has disconnected.
+fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Option<usize> {
     match retry_on_intr(|| recv(&connection, &mut *bytes, flags | RecvFlags::DONTWAIT)) {
-        Ok((count @ 1.., _)) => Ok(count),
-        Err(Errno::AGAIN) => Err(Greeted::NotYet),
-        Ok(_) | Err(_) => Err(Greeted::Gone),
+        Ok((count, _)) => Some(count),
+        Err(Errno::AGAIN) => None,
+        Err(_) => Some(0),
     }
 }
 

@@ -418,6 +418,23 @@ impl World {
         self.with_slot(index, |slot, _| slot.register_again(NOW));
     }
 
+    fn answer_and_close(&mut self, index: usize, hit: HitKey) {
+        let close = Close {
+            hit,
+            attach: Attach(1),
+            reason: CloseReason::Done,
+            ack: AckPoint::default(),
+            note: String::new(),
+            calls: None,
+            expires_request: false,
+        };
+        self.with_slot(index, |slot, out| {
+            let end = End::replied((Status::Ok, String::new()));
+            slot.hit().expect("the slot serves no Hit").on_end(NOW, end, out);
+        });
+        self.with_slot(index, |slot, out| slot.on_message(NOW, Message::Close(close), out));
+    }
+
     /// Returns the state that follows each possible next event, with a description of the event if `described` is set.
     fn next_states(&self, described: bool) -> Vec<(String, Self)> {
         let mut all = Vec::new();
@@ -493,25 +510,7 @@ impl World {
             if let Some(CurrentHit { key: hit, .. }) = worker.slot.serving() {
                 may(
                     format_args!("worker {index} answers, and its client closes the Hit"),
-                    &|world| {
-                        let close = Close {
-                            hit,
-                            attach: Attach(1),
-                            reason: CloseReason::Done,
-                            ack: AckPoint::default(),
-                            note: String::new(),
-                            calls: None,
-                            expires_request: false,
-                        };
-                        world.with_slot(index, |slot, out| {
-                            slot.hit().expect("the slot serves no Hit").on_end(
-                                NOW,
-                                End::replied((Status::Ok, String::new())),
-                                out,
-                            );
-                        });
-                        world.with_slot(index, |slot, out| slot.on_message(NOW, Message::Close(close), out));
-                    },
+                    &|world| world.answer_and_close(index, hit),
                 );
             }
             if self.worker_deaths > 0 {

@@ -281,7 +281,6 @@ impl Thread {
                 }
                 Action::Start { seq, .. } => self.start_request(network, books, seq),
                 Action::Stop => self.work = self.work.map(|(request, _)| (request, network.now)),
-                Action::Expire => {}
                 Action::Retire => {
                     let key = self.slot.serving().expect("a program has a Hit").key;
                     books.retired_at.insert(key, network.now);
