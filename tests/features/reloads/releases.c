@@ -1,6 +1,9 @@
 /* A server for the tests of trials. RELEASE is its number; STARTS=0 or THROWS=1 breaks it. */
 #include "zhit_methods.h"
 
+#ifndef RELEASE
+#define RELEASE 1
+#endif
 #ifndef STARTS
 #define STARTS 1
 #endif
