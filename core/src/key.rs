@@ -86,7 +86,7 @@ pub fn text(kind: &str, bytes: &[u8]) -> String {
 }
 
 impl PublicKey {
-    /// Whether the key comes from zhit's examples. Such a key admits nobody, because its secret key may be public.
+    /// Whether the key comes from zhit's examples. Such a key is refused, because its secret key may be public.
     pub fn is_sample(&self) -> bool {
         SAMPLE_KEYS.contains(&self.to_string().as_str())
     }

@@ -34,7 +34,7 @@ pub enum Scope {
     Private,
 }
 
-/// What a listener adopts without a reload when its layout file changes.
+/// The settings that a listener adopts without a reload when its layout file changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Following {
     /// It only logs the change.
@@ -53,7 +53,7 @@ pub struct ListenOptions {
     pub place: PlaceInCluster,
     /// How the listener relates to the cluster.
     pub scope: Scope,
-    /// What the listener adopts by itself when its layout file changes.
+    /// The settings that the listener adopts by itself when its layout file changes.
     pub following: Following,
     /// Interval, liveness and patience.
     pub timing: Timing,

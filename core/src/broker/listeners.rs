@@ -45,7 +45,7 @@ impl Listener {
     }
 }
 
-/// What a reload reaches of the private pools.
+/// The parts of private pools that a reload reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PrivatePools<'a> {
     None,

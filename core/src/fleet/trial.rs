@@ -64,7 +64,7 @@ pub(super) struct Trial {
     replied: u32,
     failed: u32,
     lost: u32,
-    /// The server that has ignored a cancel since the last Hit began. That Hit has failed, so its hang is no loss.
+    /// The server that has ignored a cancel since the last Hit began. That Hit has failed, so a hang isn't a loss.
     excused: Option<ServerId>,
     /// Whether an earlier version was refused, and none has passed its trial since.
     follows_refusal: bool,

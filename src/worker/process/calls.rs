@@ -47,11 +47,11 @@ pub struct Call {
     pub method: String,
     /// The error that the method raised; empty if none.
     pub raised: String,
-    /// What the request was for.
+    /// The request's purpose.
     pub kind: CallKind,
 }
 
-/// What a request was for, according to its server.
+/// The purpose of a request, according to its server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CallKind {
     /// The server has no methods, or a later call has overwritten its report.

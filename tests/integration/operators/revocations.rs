@@ -154,7 +154,7 @@ fn a_hosts_listener_follows_only_the_guests_of_a_valid_file() {
     site.stop(listener);
 }
 
-/// No reload reaches a machine that is no host.
+/// No reload reaches a machine that isn't a host.
 #[test(wide("real time"))]
 fn a_gateway_revokes_the_guests_that_its_file_loses() {
     let gateway = Machine::new("gateway");

@@ -223,7 +223,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
 
 #[test(wide("CPU time"))]
 fn a_new_version_that_only_fails_is_reported_even_without_an_old_server() {
-    // Below a wrapper, the old program is no fallback.
+    // Below a wrapper, zhit cannot fall back to the old program.
     let mut site = site_running(1, &["--processes", "1", "--max-hits", "1"], &["env", server()]);
     site.host.worker().signal(Signal::HUP);
     eventually("the trouble", || {

@@ -86,7 +86,7 @@ impl Random {
     }
 }
 
-/// What the worker of a native server knows about programs.
+/// The program files, as the worker of a native server sees them.
 #[derive(Default)]
 pub(super) struct Programs {
     /// The release of each version's kept program, and the library that it has worked with.

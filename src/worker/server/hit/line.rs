@@ -145,7 +145,7 @@ impl SocketLine {
         if !(self.claim.is_on_trial() && has_reports()) {
             return self.claim.judge(HitEvent::Successes(successes));
         }
-        // Only the most recent calls are known. The others may have raised errors, so they are no successes.
+        // Only the most recent calls are known. The others may have raised errors, so they aren't successes.
         for age in (0..answered.requests.min(CALLS_KEPT as u64)).rev() {
             let request = answered.last - age;
             let has_failed = answered.lines.iter().any(|line| line.seq == request && line.code != 0);

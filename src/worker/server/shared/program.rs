@@ -49,7 +49,7 @@ impl FileId {
     }
 }
 
-/// What a process was started with. The paths may lead elsewhere by the time that it works.
+/// The files with which a process started. The paths may lead elsewhere by the time that it works.
 pub(crate) struct InstalledProgram {
     server: Arc<Server>,
     file: FileId,
