@@ -56,6 +56,7 @@ pub(super) fn options(
         settings::check_layout(layout)?;
         layout::check_writable_paths(layout)?;
         let mut doubts = shell::check(layout, &place.host)?;
+        doubts.extend(refusals::missing_paths(layout, &place.host));
         doubts.extend(layout::sample_keys(layout));
         doubts.extend(layout::odd_modes(layout));
         doubts.extend(layout::odd_programs(layout));

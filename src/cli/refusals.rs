@@ -1,9 +1,9 @@
 //! Foresees which of this host's processes would refuse to start with a layout, for `zhit check`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::find::find_key;
-use crate::layout::{self, Layout, Listen, PlaceInCluster};
+use crate::layout::{self, InvalidValue, Layout, Listen, PlaceInCluster};
 use crate::listener::{TlsFiles, check_tls_files};
 use crate::runtime::RuntimePath;
 use crate::sandbox::{OwnFiles, check_exposure};
@@ -24,7 +24,8 @@ pub(super) fn on_this_host(layout: &Layout, place: &PlaceInCluster, key: Option<
         refusals.push(why);
         None
     });
-    let runtime = RuntimePath::from_env(&layout.cluster, &identity.dir);
+    // Root usually checks for the services, whose units name another directory than its own.
+    let runtime = RuntimePath::for_client(&layout.cluster, &identity.dir);
     for (name, pool) in &layout.pools {
         let directory = file.parent().unwrap_or(Path::new(""));
         if let Some(Err(why)) = pool
@@ -49,6 +50,29 @@ pub(super) fn on_this_host(layout: &Layout, place: &PlaceInCluster, key: Option<
         }
     }
     refusals
+}
+
+/// Finds the paths of sandboxes that this host lacks. They are only worth a note, because the pool may run elsewhere.
+/// A relative path depends on the worker's directory.
+pub(super) fn missing_paths(layout: &Layout, host: &str) -> Vec<InvalidValue> {
+    let mut found = Vec::new();
+    for (name, pool) in &layout.pools {
+        let Some(allowed) = pool.settings.sandbox() else {
+            continue;
+        };
+        for (key, paths) in [("allow_read", &allowed.read), ("allow_write", &allowed.write)] {
+            let is_missing = |path: &&PathBuf| path.is_absolute() && matches!(path.try_exists(), Ok(false));
+            found.extend(paths.iter().filter(is_missing).map(|path| {
+                let path = path.display();
+                let note = format!(
+                    "pools.{name}.{key}: cannot start a worker on {host}: {path} does not exist; create it, or correct the path. \
+                     Other hosts may have it"
+                );
+                (["pools", name, key].map(str::to_owned).to_vec(), note)
+            }));
+        }
+    }
+    found
 }
 
 fn check_listener(listen: Listen) -> Result<(), String> {

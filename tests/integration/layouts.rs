@@ -501,6 +501,19 @@ fn check_fails_for_each_pool_that_would_refuse_to_start() {
 }
 
 #[test]
+fn check_notes_a_missing_path_of_a_sandbox() {
+    let host = Host::new();
+    let check = |keys: &str| {
+        let layout = format!("cluster: default\npools:\n  a: {{handler: [cat], sandbox: true, {keys}}}\n");
+        host.zhit(&["check", "-"]).stdin(layout).run().code(0)
+    };
+    for key in ["allow_read", "allow_write"] {
+        check(&format!("{key}: [/no/such/path]")).says("/no/such/path does not exist");
+    }
+    check("allow_read: [/usr/share, only/beside/the/worker]").quiet();
+}
+
+#[test]
 fn check_notes_a_pool_that_fails_on_stderr_only_by_default() {
     let host = Host::new();
     let check = |keys: &str| {

@@ -88,6 +88,8 @@ fn group_members_can_use_the_services_without_configuration() {
         as 12347 12347 client --wait 0s e
         echo "after chmod: $?"
         as 0 0 client f
+        echo "{cluster: default, pools: {a: {handler: [cat], sandbox: true, allow_read: [/run]}}}" | as 0 0 check - 2>&1 |
+            grep -o "runtime directory (/run/zhit/"
 
         # The user has typed a command right after `zhit worker &`. The worker is reading its layout.
         chmod 710 /run/zhit
@@ -110,8 +112,8 @@ fn group_members_can_use_the_services_without_configuration() {
         .run_program("unshare", &["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_zhit")])
         .run()
         .code(0);
-    let expected =
-        "World\nWorld\nWorld\n1\n1\n1\nanother user: 4\nafter chmod: 4\nWorld\nmine\nno broker is running there\n";
+    let expected = "World\nWorld\nWorld\n1\n1\n1\nanother user: 4\nafter chmod: 4\nWorld\n\
+                    runtime directory (/run/zhit/\nmine\nno broker is running there\n";
     assert_eq!(ended.text(), expected, "{}", ended.stderr);
 }
 
