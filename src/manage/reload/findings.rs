@@ -69,14 +69,13 @@ impl<'a> Findings<'a> {
         self.layouts.has_keyless_guests()
     }
 
-    /// Returns the layout of the host that sent `pong`, if it is to be compared with the other hosts'.
+    /// Returns the layout of the host that sent `pong`, unless the reload leaves its broker alone.
     pub(super) fn look_before(
         &mut self,
         host: &mut HostConnection<'_, '_>,
         pong: &Pong,
     ) -> Result<Option<LayoutDigest>, Failure> {
-        let is_alone = self.reload.hosts.as_ref().is_some_and(|hosts| hosts.len() < 2);
-        if is_alone || self.options.pool.is_some() {
+        if self.options.pool.is_some() {
             return Ok(None);
         }
         let inventory = host.inventory()?;

@@ -124,6 +124,39 @@ fn a_reload_ends_the_open_hits_of_a_guest_that_loses_its_entry_or_its_pool() {
     site.stop(listener);
 }
 
+#[test]
+fn a_reload_of_one_host_fails_if_a_listener_keeps_the_guest_in_another_file() {
+    let site = Site::new(WEB);
+    fs::write(site.alpha.host.room().join("own.yaml"), site.layout(WEB)).unwrap();
+    let listener = listen(&site.alpha, &site.arguments("--layout own.yaml"));
+    site.wait_for_listener();
+    site.alpha.receive(&site.layout(""));
+    site.alpha
+        .sh(&format!("zhit reload --layout-only --wait {LONG}"))
+        .code(3)
+        .says("may still work on alpha");
+    site.stop(listener);
+}
+
+#[test]
+fn a_reload_fails_while_a_listener_cannot_use_its_revocation_list() {
+    let site = Site::new(WEB);
+    let listener = listen(&site.alpha, &site.arguments(""));
+    site.wait_for_listener();
+    let file = site.alpha.host.room().join("tls-clients");
+    let authority = fs::read_to_string(&file).unwrap();
+    let damaged = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
+    fs::write(&file, format!("{authority}{damaged}")).unwrap();
+    let reload = format!("zhit reload --layout-only --wait {LONG}");
+    let report = site.alpha.sh(&reload).code(3).text();
+    assert!(report.contains("refused: cannot use a revocation list"), "{report}");
+    // A renewal that is under way revokes nothing.
+    fs::write(&file, "").unwrap();
+    site.alpha.sh(&reload).code(0);
+    assert!(site.admits());
+    site.stop(listener);
+}
+
 #[test(wide("real time"))]
 fn a_hosts_listener_follows_only_the_guests_of_a_valid_file() {
     let site = Site::new(WEB);

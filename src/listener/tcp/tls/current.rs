@@ -198,6 +198,11 @@ fn text_of(path: &Path) -> Result<String, String> {
     })
 }
 
+/// Whether this file has a revocation list, even a damaged one.
+pub(super) fn has_revocation_list(path: &Path) -> bool {
+    text_of(path).is_ok_and(|text| text.contains("-----BEGIN X509 CRL-----"))
+}
+
 /// Reads all certificates in a file, and fails if there are none.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let unreadable = |error| format!("cannot read a certificate from {}: {error}", path.display());
