@@ -194,6 +194,19 @@ def test_a_killed_page_frees_its_slot_although_its_child_has_the_connection(site
     assert status(child)
 
 
+def test_a_call_outlives_its_killed_caller_whose_child_has_the_connection(site):
+    user = begin(site, "pass")
+    pool = user()
+    other = User(site, "'slow:Slow'")
+    other("(page := pool.open().__enter__()).pool() and (os.fork() or __import__('signal').pause())")
+    # The call takes much longer than `kill_after`.
+    other.send("""page.run("[os.mkdir('begun'), __import__('time').sleep(4), os.mkdir('ended')]")""")
+    eventually("the call runs", (site.folder / "begun").exists)
+    other.kill()
+    equal(user("call(pool.options(wait=60))"), pool)
+    assert (site.folder / "ended").exists()
+
+
 def test_an_open_page_goes_on_after_sigterm_to_all_and_close_inside_does_not_wait(site):
     user = begin(site, "pass")
     pool = user()

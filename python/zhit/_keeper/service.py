@@ -11,8 +11,9 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from collections import deque
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, Any
 
 from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 OUTPUT_SECONDS = 5  # How long to wait for the remaining output after `zhit serve` exits.
 COMMAND_SECONDS = 10  # The timeout for short commands, such as `zhit ping` and `zhit client --close`.
+CALL_CHECK_SECONDS = 0.5  # How often to check whether the call of a dead process has ended.
 LAST_LINES = 20  # The number of output lines to include when reporting a failed start.
 
 KILLED_BY_SIGSYS = (
@@ -123,9 +125,18 @@ class Service:
     def end_hits_of(self, pid: int, cluster: str, pool: str) -> None:
         """Closes a dead process's Hits, whose connections a child may still hold. This blocks, so run it on its own thread."""
         with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
-            for line in self._run("ping", "--hits", "--format=json", f"--cluster={cluster}", f"--pool={pool}").splitlines():
-                if (slot := json.loads(line)).get("client_pid") == pid:
-                    self._run("client", f"--cluster={cluster}", "--close", slot["hit"])
+            hits = {slot["hit"] for slot in self._busy_slots(cluster, pool) if slot.get("client_pid") == pid}
+            while hits:
+                states = {slot["hit"]: slot["state"] for slot in self._busy_slots(cluster, pool) if slot.get("hit") in hits}
+                # `--close` would kill a running call, perhaps in the middle of a write.
+                hits = {hit for hit, state in states.items() if state != "waits for a request"}
+                for hit in states.keys() - hits:
+                    self._run("client", f"--cluster={cluster}", "--close", hit)
+                time.sleep(CALL_CHECK_SECONDS)
+
+    def _busy_slots(self, cluster: str, pool: str) -> list[dict[str, Any]]:
+        lines = self._run("ping", "--hits", "--format=json", f"--cluster={cluster}", f"--pool={pool}").splitlines()
+        return [json.loads(line) for line in lines]
 
     def _run(self, *words: str) -> bytes:
         command = [self._program, *words]
