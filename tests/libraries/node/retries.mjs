@@ -44,8 +44,18 @@ const [link] = await once(silent, "connection");
 await once(link, "data");
 control.abort();
 await Promise.all([assert.rejects(call, { name: "AbortError" }), once(link, "close")]);
-silent.close();
 assert.ok((await ask(address, waiting)).value);
+
+// The frame C cannot overtake a request that fills the socket.
+const [large, second] = [Buffer.alloc(32 << 20), new AbortController()];
+const stuck = new Hit("silent.sock").ask(large, { signal: second.signal });
+const [full] = await once(silent, "connection");
+await once(full, "readable");
+second.abort();
+await assert.rejects(stuck, { name: "AbortError" });
+let received = 0;
+for await (const piece of full) assert.ok((received += piece.length) < large.length, "the request is complete");
+silent.close();
 
 const sent = generate();
 assert.ok((await ask(address, sent)).value);
