@@ -91,6 +91,17 @@ def test_an_old_program_gets_no_hit_with_a_new_library(site, keeps_inode):
     assert site.run("zhit", "client", "--pool", "p", "--wait", "100ms", "--call", "parts", code=None) == ""
 
 
+def test_the_fallback_ends_if_the_old_program_cannot_start_without_its_library(site):
+    install_release(site.folder, 1)
+    site.worker("--pool", "p", "--processes", "1", "--grace", "1h", "--server", "--", "./server")
+    install(program(2), site.folder / "server")
+    (site.folder / "lib/libpart.so").unlink()
+    crash(site)
+    # With a fallback, this exception would make the next caller wait for the grace period.
+    call(site, "fail", code=None)
+    assert call(site, "release") == "2"
+
+
 @pytest.mark.parametrize("words", [("--", "env", "./server"), ("--stop-first", "--", "./server"), ("--watch", "data", "--", "./server")])
 def test_without_a_fallback_a_crash_starts_the_installed_file(site, words):
     install_release(site.folder, 1)

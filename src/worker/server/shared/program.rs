@@ -6,7 +6,7 @@ use std::fs::{self, Metadata};
 use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use rustix::fs::{Mode, OFlags};
@@ -76,7 +76,8 @@ impl InstalledProgram {
         }
         let kept = KeptProgram {
             executable: open(Path::new(&format!("/proc/{}/exe", process.pid)))?,
-            libraries: libraries_of(process.pid)?.into_values().collect(),
+            libraries: libraries_of(process.pid)?,
+            broken_by: OnceLock::new(),
             installed: self,
         };
         kept.is_intact().then_some(kept)
@@ -87,7 +88,9 @@ impl InstalledProgram {
 pub(crate) struct KeptProgram {
     installed: InstalledProgram,
     executable: OwnedFd,
-    libraries: Vec<Library>,
+    libraries: BTreeMap<String, Library>,
+    /// The path of a library that had changed when a start failed.
+    broken_by: OnceLock<String>,
 }
 
 impl KeptProgram {
@@ -120,19 +123,45 @@ impl KeptProgram {
     }
 
     /// Whether the executable is unchanged. The kernel lets `cp` overwrite it while no process runs it.
-    pub(crate) fn is_intact(&self) -> bool {
+    fn is_intact(&self) -> bool {
         FileId::of(&self.path()) == Some(self.installed.file)
+    }
+
+    /// A process of this program has ended before it worked, perhaps because the loader has refused a new library.
+    pub(crate) fn on_failed_start(&self) {
+        let mut libraries = self.libraries.iter();
+        if let Some((path, _)) = libraries.find(|(path, library)| modified(path) != library.modified) {
+            self.broken_by.get_or_init(|| path.clone());
+        }
+    }
+
+    /// Why this program must not start again, if that is so.
+    pub(crate) fn defect(&self) -> Option<String> {
+        if self.is_intact() {
+            self.broken_by.get().map(|path| describe_change(path))
+        } else {
+            Some("its file was overwritten".to_owned())
+        }
     }
 
     /// Checks that a new process of this program has loaded only the libraries that the program has worked with. With
     /// others, it could misread their structures and return wrong results.
     pub(crate) fn check_libraries(&self, pid: u32) -> Result<(), String> {
         let loaded = libraries_of(pid).ok_or("its libraries cannot be listed")?;
-        match loaded.iter().find(|(_, library)| !self.libraries.contains(library)) {
-            Some((path, _)) => Err(format!("its library {} has changed", zhit_core::text::one_line(path))),
+        let is_known = |library: &Library| self.libraries.values().any(|known| known == library);
+        match loaded.iter().find(|(_, library)| !is_known(library)) {
+            Some((path, _)) => Err(describe_change(path)),
             None => Ok(()),
         }
     }
+}
+
+fn describe_change(library: &str) -> String {
+    format!("its library {} has changed", zhit_core::text::one_line(library))
+}
+
+fn modified(path: &str) -> Option<SystemTime> {
+    FileId::of(Path::new(path))?.modified
 }
 
 /// A file that a process has mapped as code.
@@ -171,7 +200,7 @@ fn library_in(line: &str) -> Option<(String, Library)> {
     let library = Library {
         device: device.to_owned(),
         inode: inode.to_owned(),
-        modified: FileId::of(Path::new(path)).and_then(|file| file.modified),
+        modified: modified(path),
     };
     Some((path.to_owned(), library))
 }

@@ -54,7 +54,7 @@ pub(super) struct ProgramChooser {
 }
 
 impl ProgramChooser {
-    /// Returns `None` if the server must not start, because its kept program has been overwritten.
+    /// Returns `None` if the server must not start, because its kept program has a defect.
     pub(super) fn choose(
         &mut self,
         context: &Context,
@@ -70,8 +70,7 @@ impl ProgramChooser {
             let installed = file.and_then(|file| InstalledProgram::new(&launch.server, file, sandbox));
             return Some(ProgramSource::Installed(installed));
         };
-        if !kept.program.is_intact() {
-            let why = "its file was overwritten".to_owned();
+        if let Some(why) = kept.program.defect() {
             events.push(ServerEvent::ProgramLost(launch.id, why));
             return None;
         }
