@@ -483,6 +483,17 @@ def test_a_filter_of_a_later_handler_repeats_no_line(page, log):
     equal(lines, ["a: read a.pdf", f"b: {log_arguments._FAILED}", f"c: {log_arguments._FAILED}"])
 
 
+@pytest.mark.parametrize(("owner", "first"), [(None, log_arguments._FAILED), (1, "read a.pdf")], ids=["logger", "handler"])
+def test_a_filter_that_always_needs_arguments_fails_no_call(page: Any, log: Any, owner: Any, first: str) -> None:
+    handlers = [logging.handlers.BufferingHandler(9) for _ in range(3)]
+    log.handlers += handlers
+    (log if owner is None else handlers[owner]).addFilter(lambda record: record.args[0].suffix)
+    warn(page, "'read %s', pathlib.PurePosixPath('a.pdf'), extra={'card': 1}")
+    [before], [record], [after] = (handler.buffer for handler in handlers)
+    equal([each.getMessage() for each in (before, record, after)], [first, log_arguments._FAILED, log_arguments._FAILED])
+    equal((record.name, record.levelname, record.lineno, hasattr(record, "card")), ("plain.part", "WARNING", 1, False))
+
+
 def test_a_handler_that_raises_runs_once(page, log):
     def emit(record):
         lines.append(record.getMessage())
