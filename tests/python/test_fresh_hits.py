@@ -41,6 +41,11 @@ class Engine:
         Engine.closed = state()
     def last_close(self):
         return Engine.closed
+
+class Saving(Engine):
+    @classmethod
+    def teardown(cls):
+        open("saved", "w").close()
 """
 SERVER = "import tenants, zhit; zhit.serve(lambda: None, lambda _, name: tenants.swap(name.decode()), setup=tenants.Engine.setup)"
 FRESH, CHANGED = "default 7 default", "ada 3 ada"
@@ -81,6 +86,13 @@ def test_a_job_with_a_stream_starts_afresh(pool: Any) -> None:
     pool.submit("swap", "ada")
     pool.submit("pieces", zhit.Into(file := io.BytesIO())).result()
     equal(file.getvalue().decode(), FRESH)
+
+
+@both
+def test_teardown_runs_in_the_directory_that_setup_left(tenants: Any, shared_here: Site) -> None:
+    with zhit.Pool(tenants.Saving) as pool:
+        pool.call("swap", "ada")
+    equal([path.parent.name for path in shared_here.folder.glob("*/saved")], ["default"])
 
 
 def test_several_slots_share_only_their_directory(tenants: Any) -> None:

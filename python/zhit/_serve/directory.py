@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Callable
 
 
 class _Process:
@@ -19,3 +20,8 @@ def remember() -> None:
 def restore() -> None:
     if _Process.directory is not None:
         os.chdir(_Process.directory)
+
+
+def call_there(function: Callable[[], object]) -> None:
+    restore()
+    function()
