@@ -11,6 +11,25 @@ from support import Site, equal
 PROGRAMS = Path(__file__).parent / "programs/test_copies"
 ENGINE = (PROGRAMS / "engine.py").read_text()
 BODY = textwrap.indent(ENGINE, "    ")
+SAVES = """
+import os, time, zhit
+class Counter:
+    @classmethod
+    def setup(cls):
+        cls.count = int(open("count").read()) if os.path.exists("count") else 0
+    @classmethod
+    def teardown(cls):
+        time.sleep(2)  # Saving takes longer than starting a server.
+        with open("count", "w") as file:
+            print(cls.count, file=file)
+    def add(self):
+        Counter.count += 1
+        return Counter.count if VERSION else None
+pool, counts = zhit.Pool(Counter, processes=1), []
+for VERSION in 1, 2:
+    counts.append(pool.call(Counter.add))
+print(counts)
+"""
 SPAWN = """
 import multiprocessing, zhit
 def helper():
@@ -66,6 +85,11 @@ def test_a_redefined_class_gets_new_servers(site):
 @pytest.mark.modes("program", "children")
 def test_a_copy_follows_its_globals(site: Site) -> None:
     site.run(sys.executable, "-c", (PROGRAMS / "follows.py").read_text())
+
+
+@pytest.mark.modes("program", "children")
+def test_new_servers_for_a_global_start_after_the_old_teardown(site: Site) -> None:
+    equal(site.run(sys.executable, "-c", SAVES), "[1, 2]\n")
 
 
 def test_a_copy_finds_a_module_of_the_callers_former_path(site):
