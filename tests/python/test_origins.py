@@ -82,6 +82,8 @@ USES = {
     "submit": "future = zhit.Pool(Receipts).submit(Receipts.render)\nfuture.exception()\nprint(future.result())",
     "lines": "str(\n    print(zhit.Pool(Receipts).call(Receipts.render))\n)",
     "outside the guard": "if __name__ == '__main__': pass\nprint(zhit.Pool(Receipts).call(Receipts.render))",
+    "block outside the guard": "if __name__ == '__main__': pass\nwith zhit.Pool(Receipts) as pool: print(pool.call(Receipts.render))",
+    "another start": "if __name__ == '__main__': pass\nclass App:\n    def start(): print(zhit.Pool(Receipts).call('render'))\nApp.start()",
     "executor": "print(zhit.ProcessPoolExecutor(2).submit(render).result())",
 }
 SETS = """import config, zhit
@@ -159,7 +161,9 @@ def test_a_later_string_does_not_replace_the_docstring(site, future):
 
 
 @needs_no_copy
-@pytest.mark.parametrize("start", ["", "pool.start()\n"], ids=["plain", "started"])
+@pytest.mark.parametrize(
+    "start", ["", "pool.start()\n", "def create_app(): pool.start()\napp = create_app()\n"], ids=["plain", "started", "by a function"]
+)
 def test_servers_run_a_guarded_script(site: Site, start: str) -> None:
     equal((run(site, "tax.py", TAX + start + GUARD), site.log("run")), (["19", "19"], ""))
 
@@ -191,6 +195,16 @@ def test_a_copy_that_may_miss_a_setting_is_refused(site: Site, setting: str, use
     site.run(sys.executable, site.write("orders.py", f"{SETS}{setting}\n{use}"), code=1)
     error = site.log("run").splitlines()[-1]
     assert error.startswith("RuntimeError: ") and "its line 6; " in error and 'if __name__ == "__main__":' in error, error
+
+
+@both
+@pytest.mark.parametrize("line", ["import settings.staging", "from settings import staging"])
+@pytest.mark.parametrize("use", ["pool.call(Orders.database)", "executor.submit(Orders().database).result()"])
+def test_a_copy_has_the_settings_that_the_script_has_imported(site: Site, line: str, use: str) -> None:
+    site.write("config.py", "DATABASE = 'live'")
+    for name in "staging", "unused":
+        site.write(f"settings/{name}.py", f"import config; config.DATABASE = {name!r}")
+    equal(run(site, "orders.py", f"{SETS}{line}\nif not pool:\n    import settings.unused\nprint({use})"), ["staging"])
 
 
 def test_an_executor_copies_without_that_check(site: Site) -> None:

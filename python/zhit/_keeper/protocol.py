@@ -21,10 +21,11 @@ class ScriptFile(TypedDict):
 
 
 class _Source(TypedDict, total=False):
-    """If neither key is present, the server imports the class."""
+    """Without `copy` or `script`, the server imports the class."""
 
     copy: str  # A pickle of the class, in base64.
     script: ScriptFile
+    imports: list[str]  # The modules of a script that the servers must not run.
 
 
 class _Preloads(TypedDict, total=False):
