@@ -1,11 +1,14 @@
 """After `Busy`, a stream is unread. A source that a failed request has read is refused until it is rewound."""
 
 import asyncio
+import contextlib
+import gc
 import io
 import os
 import socket
 import struct
 import sys
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -72,6 +75,10 @@ def pieces(data):
     yield data[10:]
 
 
+def built_in(data):
+    return iter([data[:10], data[10:]])
+
+
 async def async_pieces(data):
     for piece in pieces(data):
         yield piece
@@ -111,7 +118,7 @@ def ask(loop):
     return ask
 
 
-SOURCES = [(Copying, False), (pieces, False), (Copying, True), (AsyncFile, True), (async_pieces, True)]
+SOURCES = [(Copying, False), (pieces, False), (built_in, False), (Copying, True), (AsyncFile, True), (async_pieces, True)]
 
 
 @pytest.mark.parametrize(("create", "is_async"), SOURCES)
@@ -140,6 +147,20 @@ def test_a_source_that_a_failed_request_read_is_refused_until_it_is_rewound(ask,
     if hasattr(source, "seek"):
         source.seek(len(b"fail"))
         equal_bytes(ask(echo, source, is_async), DATA)
+
+
+def test_a_built_in_iterator_of_a_failed_request_is_freed_by_the_next_hit(ask, echo):
+    file = io.BytesIO(b"fail")
+    reference, source = weakref.ref(file), iter(file.read, b"")
+    with contextlib.suppress(zhit.Failed):
+        ask(echo, source)
+    ask(echo, b"another Hit")
+    with raises(ValueError, "a request that failed has read from it"):
+        ask(echo, source)
+    del file, source
+    gc.collect()
+    ask(echo, b"another Hit")
+    assert reference() is None
 
 
 def test_a_growing_file_may_be_sent_again_after_a_success(ask, echo, tmp_path):
