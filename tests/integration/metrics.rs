@@ -209,7 +209,7 @@ fn each_client_without_a_slot_counts_once() {
 
 #[test]
 fn a_crash_counts_with_its_lost_hits() {
-    let site = reports::site("2", "ulimit -S -c 0;");
+    let site = reports::site_on(Host::new(), "2", "--no-live-stacks", "ulimit -S -c 0;");
     let (mut other, mut crashing) = (site.connect(), site.connect());
     let pid = text(other.ask(b"i")).parse().expect("a pid");
     // A server thread only marks itself as idle after it has sent its reply, so wait for that before the crash.

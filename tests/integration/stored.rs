@@ -24,6 +24,8 @@ fn each_cluster_of_a_layout_opens_whole() {
         ("attic", [0, 0, 1]),
     ] {
         let check = host.zhit(&["--cluster", cluster, "check", "--json", &stored("layout.yaml")]);
+        // This machine lacks the hosts' secret keys.
+        let check = check.arg("--no-strict");
         let checked: Value = serde_json::from_str(&check.run().code(0).text()).expect("JSON");
         let counts = ["hosts", "guests", "pools"].map(|key| checked[key].as_u64().expect(key));
         assert_eq!(counts, hosts_guests_pools, "{cluster}");

@@ -76,7 +76,7 @@ fn a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file() {
         let file = host.room().join(file);
         fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
         fs::write(&file, "mine").expect("a file");
-        let site = site_on(host, "1", "");
+        let site = site_on(host, "1", "", "");
         let lost = site.host.client(&["k"]).run().code(6);
         assert_eq!(fs::read_to_string(file).expect("the user's file"), "mine");
         wait_for_text(&report_in(&lost.stderr), "in call (");

@@ -10,13 +10,14 @@ use crate::site::{SocketHost, server};
 /// Starts a host whose servers run in `room`, so that the kernel writes their core files there. `start` is prepended to
 /// the server's shell command.
 pub fn site(slots: &str, start: &str) -> SocketHost {
-    site_on(Host::new(), slots, start)
+    site_on(Host::new(), slots, "", start)
 }
 
-pub fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
-    let script = r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" --server -- sh -c "$2" "$3""#;
+pub fn site_on(mut host: Host, slots: &str, flags: &str, start: &str) -> SocketHost {
+    let script =
+        r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" $4 --server -- sh -c "$2" "$3""#;
     let start = format!("{start} exec \"$0\"");
-    let arguments = ["-c", script, paths::zhit(), slots, &start, server()];
+    let arguments = ["-c", script, paths::zhit(), slots, &start, server(), flags];
     let worker = host.run_program("sh", &arguments).start();
     host.add_worker(worker);
     host.wait_for_slots(slots.parse().expect("a number"));
