@@ -174,7 +174,7 @@ pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     let copied = keys(layout).filter(|(_, key, _)| key.is_sample());
     copied.map(|(name, _, path)| {
         let cause = format!(
-            "the key of {name} comes from one of zhit's examples, so it admits nobody: run zhit keygen for {name}, \
+            "the key of {name} comes from one of zhit's examples, so it grants no access: run zhit keygen for {name}, \
              and write its output here"
         );
         (path, cause)
