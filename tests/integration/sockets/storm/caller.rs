@@ -15,7 +15,7 @@ use super::request::{CANCELLED, FAILED, Request};
 use super::wire::Wire;
 
 pub(super) const DEADLINE_PASSED: u32 = 124;
-const CANCELLED_BY_ZHIT: u32 = 125;
+pub(super) const CANCELLED_BY_ZHIT: u32 = 125;
 
 /// Whether a request ran, as far as its caller can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

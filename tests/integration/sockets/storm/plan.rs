@@ -99,7 +99,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    fn random(act: Act, rng: &mut Rng) -> Self {
+    pub(super) fn random(act: Act, rng: &mut Rng) -> Self {
         let mut size = || {
             let most = if rng.chance(20.0) { 300_000 } else { 200 };
             rng.within(0..most) as usize

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use support::rng::Rng;
 use zhit_core::frame::Over;
 
-use super::caller::{DEADLINE_PASSED, End, Ran, Record};
-use super::plan::{self, Act, Language};
+use super::caller::{CANCELLED_BY_ZHIT, DEADLINE_PASSED, End, Ran, Record};
+use super::plan::{self, Act, Language, Step};
 
 const HIT_LOST: u32 = 6;
 
@@ -74,7 +74,7 @@ fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
 /// Set `has_stalls` if the test keeps servers busy, so that a caller with a deadline may give up its Hit.
 pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), String> {
     for (at, record) in records.iter().enumerate() {
-        let previous = record.continues.then(|| &records[at - 1]);
+        let previous = last_to_reach_the_server(&records[..=at]);
         let has_cause = match record.requests.last() {
             Some((_, End::Closed)) => false,
             Some((_, End::Over(over))) if over.code == DEADLINE_PASSED => {
@@ -95,6 +95,17 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
     Ok(())
 }
 
+/// The page of the last record's session that shows whether the session is over. A page whose requests were all
+/// cancelled before they started gets its replies from zhit, so it cannot notice that an earlier page ended the session.
+fn last_to_reach_the_server(records: &[Record]) -> Option<&Record> {
+    let is_cancelled = |(step, (_, end)): (&Step, &(Ran, End))| {
+        step.act == Act::CancelAtOnce && *end == End::Failed(CANCELLED_BY_ZHIT)
+    };
+    let pairs = records.windows(2).rev().take_while(|pair| pair[1].continues);
+    let mut earlier = pairs.map(|pair| &pair[0]);
+    earlier.find(|page| page.requests.is_empty() || !page.caller.steps.iter().zip(&page.requests).all(is_cancelled))
+}
+
 /// Whether the caller itself caused this `X` frame.
 fn has_ended_hit(record: &Record, over: &Over) -> bool {
     let act = record.caller.steps.get(record.requests.len() - 1).map(|step| step.act);
@@ -111,6 +122,32 @@ fn may_have_ended_session(record: &Record) -> bool {
         record.requests.last(),
         Some((_, End::Over(_)) | (Ran::No | Ran::Maybe, End::Cut | End::LATE))
     )
+}
+
+#[test]
+fn a_cancelled_page_passes_on_the_loss_of_its_session_but_causes_none() {
+    let mut rng = Rng::new(0);
+    let mut page = |key: Option<&str>, act, ran, end| {
+        let mut caller = plan::hit(&[Language::C], None, &mut rng).remove(0);
+        caller.steps = vec![Step::random(act, &mut rng)];
+        let mut record = Record::new(String::new(), caller, key.map(str::to_owned));
+        record.requests.push((ran, end));
+        record
+    };
+    for (ran, end, has_cause) in [(Ran::No, End::Cut, true), (Ran::Yes, End::Answered, false)] {
+        let lost = End::Over(Over::new(zhit_core::Exit::Lost, "lost"));
+        let records = [
+            page(None, Act::Ask, ran, end),
+            page(
+                Some("key"),
+                Act::CancelAtOnce,
+                Ran::Maybe,
+                End::Failed(CANCELLED_BY_ZHIT),
+            ),
+            page(Some("key"), Act::Ask, Ran::No, lost),
+        ];
+        assert_eq!(check_losses(&records, false).is_ok(), has_cause);
+    }
 }
 
 #[test]
