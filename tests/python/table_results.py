@@ -16,6 +16,7 @@ import uuid
 import zoneinfo
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import zhit
 
@@ -190,7 +191,8 @@ def outcome(value: Any) -> str:
 
 
 def show(pool: zhit.Pool, seeds: int = SEEDS) -> None:
-    with pool:
+    """Also shows rows that refer to an object in the server. Refusing them is the subject of test_strays.py."""
+    with mock.patch("zhit._caller.strays.refuse", create=True), pool:
         for seed in range(seeds):
             with pool.open() as maker:
                 try:

@@ -34,9 +34,8 @@ class Lib:
         os.path.exists("repaired") or ctypes.string_at(0)
     def divide(self, number, **more):
         return 1 / number
-    def checksum(self):
+    def nothing(self):
         yield from ()
-        return b"of nothing"
     def export(self):
         return b"data"
     def lines(self, file):
@@ -197,9 +196,9 @@ def test_errors_about_files_name_stream_and_into(here, pickle):
             list(lib.lines(zhit.Stream(file)))
 
 
-def test_into_refuses_returned_bytes_unless_they_come_from_a_generator(here):
+def test_into_refuses_returned_bytes_but_not_an_empty_generator(here):
     with zhit.Pool("lib:Lib", in_process=True).open() as lib:
-        assert lib.checksum(zhit.Into(io.BytesIO())) == b"of nothing"
+        assert lib.nothing(zhit.Into(io.BytesIO())) is None
         with pytest.raises(TypeError, match="export returned its bytes instead of yielding them"):
             lib.export(zhit.Into(io.BytesIO()))
 

@@ -113,7 +113,7 @@ def as_pieces(generator: Generator[Any, None, Any]) -> Generator[Packed, None, A
     """Yields the items of a method's generator as pieces, and returns its result.
 
     An empty generator sends an empty piece, which lets the caller empty its file. Its result must agree, because a method may also
-    report a failure by returning False, a code or a message before its first item. Returned bytes, such as a checksum, do agree."""
+    report a failure by returning False, a code or a message before its first item."""
     is_empty = True
     try:
         while True:
@@ -127,9 +127,7 @@ def as_pieces(generator: Generator[Any, None, Any]) -> Generator[Packed, None, A
             yield line + data if len(data) <= JOIN_BYTES else [line, data]
     finally:
         generator.close()
-    if is_empty and (
-        result is None or result is True or (type(result) is int and result == 0) or isinstance(result, (bytes, bytearray, io.BytesIO))
-    ):
+    if is_empty and (result is None or result is True or (type(result) is int and result == 0)):
         yield b'{"piece":0}\n'
     return result
 
