@@ -592,6 +592,8 @@ fn a_listener_whose_own_broker_runs_fails_only_the_hits_that_reach_another_clust
     fs::write(&copy, original.replace("cluster: default", "cluster: staging")).expect("a layout");
     let alpha = Host::of_cluster("alpha", &copy, None);
     let mut broker = alpha.zhit(&["broker"]).start();
+    // A listener that finds no local broker asks beta, and is rightly refused.
+    broker.wait_for_stderr("broker of alpha serves");
     let socket = alpha.room().join("app.sock");
     let path = socket.to_str().expect("a path");
     let mut listener = alpha.zhit(&["listen", path, "--wait", NEVER]).start();

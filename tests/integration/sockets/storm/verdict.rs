@@ -95,8 +95,8 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
     Ok(())
 }
 
-/// The page of the last record's session that shows whether the session is over. A page whose requests were all
-/// cancelled before they started gets its replies from zhit, so it cannot notice that an earlier page ended the session.
+/// The earlier page that shows whether the last record's session is over. If all of a page's requests were cancelled
+/// before they started, zhit answered them itself, so that page could not notice the end of the session.
 fn last_to_reach_the_server(records: &[Record]) -> Option<&Record> {
     let is_cancelled = |(step, (_, end)): (&Step, &(Ran, End))| {
         step.act == Act::CancelAtOnce && *end == End::Failed(CANCELLED_BY_ZHIT)
