@@ -17,7 +17,7 @@ WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
 NUMBERED = ("handle", "generator")
 DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "exit": False, "ask_exit": False}
 # Other keys may be added freely.
-DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done", "exit", "ask_exit")
+DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done", "exit", "ask_exit", "ran")
 SHOWN_BYTES = 400
 ABILITIES = {"ndarray", "stream", "pieces"}  # A server has no command that lists them, so it must have all.
 
@@ -138,12 +138,20 @@ class Side:
         self.may_number = may_number  # Whether the tested library chooses the numbers of handles.
         self.numbers: dict[int, int] = {}  # Its number for each one of the conversation.
         self.frame_bytes = 0
+        self.calls: list[bytes] = []  # The buffers of the next request.
+        self.replies: list[str] = []  # The pieces of the next reply.
 
-    def frames(self, text: str, last_kind: bytes = b"E") -> bytes:
+    def message(self, text: str) -> bytes:
+        """Returns a message with the library's numbers of handles."""
         if self.numbers and not text.startswith("raw "):
             line, rest = _split(text)
             text = json.dumps(json.loads(line, object_hook=self._renumber)) + rest
-        data = message(text)
+        return message(text)
+
+    def frames(self, text: str, last_kind: bytes = b"E") -> bytes:
+        data, calls, self.calls = self.message(text), self.calls, []
+        if calls:
+            data = b"".join([data[:-2], f',"buffers":{[len(call) for call in calls]}}}\n'.encode(), *calls])
         size = self.frame_bytes or max(1, len(data))
         *pieces, last = [data[start : start + size] for start in range(0, len(data), size)] or [b""]
         frames = [*((b"D", piece) for piece in pieces), (last_kind, last)]
@@ -151,6 +159,12 @@ class Side:
 
     def expect(self, text: str, data: bytes) -> None:
         expected, got = meaning(message(text)), meaning(data)
+        if replies := self.replies:
+            self.replies, pieces, got["pieces"] = [], _parts(data)[0], None
+            if len(pieces) != len(replies):
+                raise Mismatch(show(data, SHOWN_BYTES))
+            for reply, piece in zip(replies, pieces):
+                self.expect(reply, piece)
         for name in ("error", "raised"):
             if isinstance(expected.get(name), dict) and isinstance(got.get(name), dict):
                 got[name] = {key: item for key, item in got[name].items() if key in expected[name]}
@@ -228,10 +242,14 @@ class CallsServerPlayer(ServerPlayer):
         for step in expand(whole, SERVER_STEPS):
             verb, _, rest = step.text.partition(" ")
             self.transcript.note("step", step.text)
-            if verb != "server":
+            if verb not in ("server", "piece"):
                 self._join_sender()
             if verb == "frames":
                 self.side.frame_bytes = int(rest)
+            elif verb == "buffer":
+                self.side.calls.append(self.side.message(rest))
+            elif verb == "piece":
+                self.side.replies.append(rest)
             elif verb in ("page", "page-start"):
                 self._send(self.side.frames(rest, b"E" if verb == "page" else b"D"))
             elif step.text == "server fails":

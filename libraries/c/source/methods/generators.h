@@ -49,6 +49,11 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     object->destroy = zhitm_free_generator_;
     object->destroyed = generator;
     call->new_generator = call->last_handle;
+    if (call->steps) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_,
+                    "it returns a generator, which would never run, because the Hit closes after these calls; return "
+                    "a list, or make the calls one by one. The method has run");
+    }
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"generator\",\"v\":");
     zhitm_add_digits_(line, call->last_handle, 10);

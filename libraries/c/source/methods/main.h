@@ -123,6 +123,8 @@ extern "C++" {
 
 #include "page.h"
 
+#include "all.h"
+
 #include "broadcasts.h"
 
 #include "serve.h"

@@ -79,6 +79,10 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
         return zhitm_invalid_request_(call, "`method` must be text");
     }
     zhitm_read_name_(call->request[ZHITM_KEY_METHOD_], name);
+    const char *of = call->request[ZHITM_KEY_OF_];
+    if (of && !(call->request[ZHITM_KEY_OBJECT_] = zhitm_find_result_(call, name, of))) {
+        return 0;
+    }
     const char *object = call->request[ZHITM_KEY_OBJECT_];
     if (object && !(*self = zhitm_find_object_(call, object))) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
@@ -171,7 +175,7 @@ static inline void zhitm_do_other_(zhit_call *call) {
     } else if (strcmp(action, "close") == 0) {
         zhitm_do_close_(call);
     } else {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, next, list or close", action);
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, next, list, close or all", action);
     }
 }
 
@@ -190,19 +194,50 @@ static inline int zhitm_release_(zhit_call *call) {
     return 1;
 }
 
+/** Reads all but a stream, and releases the handles that the request lists. */
+static inline int zhitm_read_request_(zhit_call *call) {
+    return zhitm_read_keys_(call) && zhitm_check_keys_(call) && zhitm_release_(call) && zhitm_read_buffers_(call) &&
+           (!call->request[ZHITM_KEY_PICKLE_] ||
+            ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                          "cannot use pickle: the server is written in C; remove pickle=True from the Pool"));
+}
+
+static inline void zhitm_do_all_(zhit_call *all);
+
 static inline void zhitm_do_request_(zhit_call *call) {
-    if (!zhitm_read_keys_(call) || !zhitm_check_keys_(call) || !zhitm_release_(call) || !zhitm_read_buffers_(call)) {
-        return;
-    }
-    if (call->request[ZHITM_KEY_PICKLE_]) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "cannot use pickle: the server is written in C; remove pickle=True from the Pool");
-    } else if (zhitm_is_call_(call)) {
+    int is_read = zhitm_read_request_(call);
+    if (is_read && zhitm_is_action_(call, "call")) {
         call->is_last = zhitm_begins_(call->request[ZHITM_KEY_LAST_], 't');
         zhitm_do_call_(call);
-    } else if (zhitm_read_end_(call)) {
+    } else if (zhitm_is_action_(call, "all") && !call->page->is_broadcast) {
+        zhitm_do_all_(call);
+    } else if (is_read && zhitm_read_end_(call)) {
         zhitm_do_other_(call);
     }
+}
+
+/** Writes the reply, and lets go of what only the reply has needed. */
+static inline void zhitm_end_call_(zhit_call *call) {
+    zhitm_page_ *page = call->page;
+    zhit_name_other_request_(call->hit);
+    zhit_no_parents(call);
+    zhitm_reply_(call);
+    if (call->memory || call->new_generator) {
+        zhitm_pass_on_memory_(call);
+    }
+    zhitm_run_deferred_(&page->arena);
+    if (call->error_module) {
+        zhit_name_error_(call->hit, page->error_name);
+    }
+    if (call->first_handle && (call->error_module || !zhit_may_write_(call->hit))) { /* the caller never sees these */
+        zhitm_drop_handles_(&page->handles, call->first_handle, 1);
+    }
+}
+
+static inline void zhitm_clear_call_(zhitm_page_ *page) {
+    zhitm_clear_arena_(&page->arena);
+    zhitm_clear_buffer_(&page->results);
+    zhitm_clear_buffer_(&page->collected);
 }
 
 /** Answers one request. For a broadcast, the request must already be in `page->line`. */
@@ -214,24 +249,10 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     page->arena.service = hit->service;
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
-    zhit_name_other_request_(hit);
-    zhit_no_parents(&call);
-    zhitm_reply_(&call);
-    if (call.memory || call.new_generator) {
-        zhitm_pass_on_memory_(&call);
-    }
-    zhitm_run_deferred_(&page->arena);
-    if (call.error_module) {
-        zhit_name_error_(hit, page->error_name);
-    }
-    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the caller never learns of these */
-        zhitm_drop_handles_(&page->handles, call.first_handle, 1);
-    }
+    zhitm_end_call_(&call);
     if (call.is_last) {
         zhitm_close_after_reply_(&call);
     }
-    zhitm_clear_arena_(&page->arena);
+    zhitm_clear_call_(page);
     zhitm_clear_buffer_(&page->line);
-    zhitm_clear_buffer_(&page->results);
-    zhitm_clear_buffer_(&page->collected);
 }

@@ -10,6 +10,20 @@ static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t lengt
     }
 }
 
+/** Announces the reply to a call of `all`. */
+static inline void zhitm_begin_reply_(zhit_call *call, size_t length) {
+    if (call->steps) {
+        zhitm_begin_piece_(call->hit, length);
+    }
+}
+
+static inline void zhitm_add_ran_(zhit_call *call) {
+    if (call->is_all) {
+        zhitm_add_plain_(&call->page->results, ",\"ran\":");
+        zhitm_add_digits_(&call->page->results, call->step_index, 10);
+    }
+}
+
 static inline void zhitm_end_line_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
@@ -39,6 +53,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
     } else if (call->is_done) {
         zhitm_add_plain_(line, ",\"done\":true");
     }
+    zhitm_add_ran_(call);
     zhitm_check_utf8_(call);
     size_t values_end = line->length;
     zhitm_end_line_(call);
@@ -63,20 +78,21 @@ static inline void zhitm_end_results_(zhit_call *call) {
  */
 static inline void zhitm_end_pieces_(zhit_call *call) {
     static const char *const successes[] = {"null}\n", "true}\n", "0}\n"};
-    static const char piece[] = "{\"piece\":0}\n";
     if (!call->has_begun_pieces || call->has_sent_piece) {
         return;
     }
     const zhitm_buffer_ *line = &call->page->results;
     for (size_t i = 0; i < sizeof successes / sizeof *successes; i++) {
         if (line->length == strlen(successes[i]) && memcmp(line->bytes, successes[i], line->length) == 0) {
-            zhit_write(call->hit, piece, strlen(piece));
+            zhitm_begin_piece_(call->hit, 0);
         }
     }
 }
 
 static inline void zhitm_write_results_(zhit_call *call) {
-    zhitm_write_(call, ZHITM_VALUE_START_, strlen(ZHITM_VALUE_START_) - (call->is_list ? 0 : 1));
+    size_t start = strlen(ZHITM_VALUE_START_) - (call->is_list ? 0 : 1);
+    zhitm_begin_reply_(call, start + call->page->results.length + call->part_bytes);
+    zhitm_write_(call, ZHITM_VALUE_START_, start);
     zhitm_write_(call, call->page->results.bytes, call->page->results.length);
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
         zhitm_write_(call, part->bytes, part->length);
@@ -91,8 +107,11 @@ static inline void zhitm_write_error_(zhit_call *call) {
     zhitm_add_string_(line, call->error_module, call->page->error_name);
     zhitm_add_plain_(line, "],\"message\":");
     zhitm_add_string_(line, "", call->page->error_message);
-    zhitm_add_plain_(line, ",\"traceback\":\"\"}}\n");
+    zhitm_add_plain_(line, ",\"traceback\":\"\"}");
+    zhitm_add_ran_(call);
+    zhitm_add_plain_(line, "}\n");
     if (line->room == ZHITM_HAS_ROOM_) {
+        zhitm_begin_reply_(call, line->length);
         zhitm_write_(call, line->bytes, line->length);
     } else {
         zhit_fail(call->hit, 1, call->page->error_message);

@@ -31,13 +31,17 @@ static inline void zhitm_flush_(zhit_call *call) {
     }
 }
 
+static inline void zhitm_begin_piece_(zhit_hit *hit, size_t length) {
+    char line[32];
+    zhit_write(hit, line, (size_t)snprintf(line, sizeof line, "{\"piece\":%llu}\n", (unsigned long long)length));
+}
+
 static inline void zhitm_send_pieces_(zhit_call *call, const char *bytes, size_t length) {
     call->has_begun_pieces = 1;
     call->has_sent_piece |= length > 0;
     for (size_t done = 0, count; done < length && zhit_may_write_(call->hit); done += count) {
-        char line[32];
         count = zhit_min_(length - done, ZHITM_PIECE_MAX_);
-        zhit_write(call->hit, line, (size_t)snprintf(line, sizeof line, "{\"piece\":%lu}\n", (unsigned long)count));
+        zhitm_begin_piece_(call->hit, count);
         zhit_write(call->hit, bytes + done, count);
     }
     zhitm_flush_(call);
