@@ -126,6 +126,13 @@ class Handles:
         for number in numbers:
             self._objects.pop(number, None)
 
+    def take_all(self) -> list[Any]:
+        """Gives up the instance and every handle. Dropping the list frees the newest object first."""
+        objects = [self.instance, *self._objects.values()]
+        self.instance = None
+        self._objects.clear()
+        return objects
+
     def generators(self) -> list[Generator[Any, Any, Any]]:
         return [item for item in self._objects.values() if self.is_generator(item)]
 

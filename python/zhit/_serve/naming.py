@@ -65,6 +65,18 @@ class Namer:
     def raised(self, error: BaseException) -> None:
         """Records the class name of the exception with which the request ends, even if it has reached no method."""
 
+    def next_call(self) -> None:
+        """Lets the request `all` name each of its calls."""
+
+    def begin_closing(self, name: str) -> bytes:
+        """Names the close that ends the request `all`. Returns the report of its last call, for `restore`."""
+        self.next_call()
+        self.begin_auxiliary(name)
+        return b""
+
+    def restore(self, report: bytes) -> None:
+        """Makes the request count as its last call again."""
+
 
 class _InMemory(Namer):
     __slots__ = ("_calls_at", "_first", "_memory", "_running_at", "_stamp")
@@ -91,6 +103,20 @@ class _InMemory(Namer):
         if not self._has_begun():
             self.begin("")
         self._write_error(type(error).__name__.encode())
+
+    def next_call(self) -> None:
+        self._stamp = 0
+
+    def begin_closing(self, name: str) -> bytes:
+        at = self._calls_at + self._stamp % _CALLS_KEPT * _CALL_BYTES
+        report = self._memory[at : at + _CALL_BYTES] if self._has_begun() else b""
+        super().begin_closing(name)
+        return report
+
+    def restore(self, report: bytes) -> None:
+        if report and _WORD.unpack_from(self._memory, self._running_at)[0] == self._stamp:
+            at = self._calls_at + self._stamp % _CALLS_KEPT * _CALL_BYTES
+            self._memory[at : at + _CALL_BYTES] = report
 
     def _has_begun(self) -> bool:
         return thread.connection is not None and self._stamp == self._first + thread.connection.request
@@ -122,6 +148,9 @@ class _InFrames(Namer):
         self.begin("")  # Does nothing if the request has a name.
         if thread.connection:
             thread.connection.write(server.frame(b"R", type(error).__name__.encode()[:ERROR_BYTES]))
+
+    def next_call(self) -> None:
+        self._request = 0
 
 
 def of_this_hit() -> Namer:

@@ -195,6 +195,8 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
         return fractions.Fraction(numerator, denominator)
     if name == "stream":
         raise ValueError("a call may have one stream, with v = 0, as an argument of its own; send other data as bytes")
+    if name == "result":
+        raise ValueError("only a call inside the request all may refer to a result; send the marker handle")
     raise ValueError("it is unknown; send data with the key $ as the marker dict")
 
 

@@ -24,7 +24,7 @@ _SEND_JSON = "send one line of JSON, as docs/calls.md describes"
 _ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker for a pickle that is its message's only buffer.
 
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
-Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
+Buffers = Optional[list[io.BytesIO]]  # None if the message has neither markers nor buffers.
 
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _DOLLAR, _BACKSLASH = b"$\\"
@@ -99,7 +99,7 @@ def read(source: bytes | Reader) -> tuple[Any, Buffers]:
         end += size
     if end != len(rest):
         raise ValueError(f"cannot read the message: it is {'longer' if end < len(rest) else 'shorter'} than its buffers")
-    return message, buffers if _has_markers(line) else None
+    return message, buffers if buffers or _has_markers(line) else None
 
 
 def decode(
@@ -199,7 +199,7 @@ class Reader:
             raise ValueError(f"cannot read the message: it has no line feed; {_SEND_JSON}")
         if self._missing or self._sizes:
             raise ValueError("cannot read the message: it is shorter than its buffers")
-        return self._message, self._buffers if self._has_markers else None
+        return self._message, self._buffers if self._buffers or self._has_markers else None
 
     def _read_line(self, line: bytes) -> None:
         self._start.clear()

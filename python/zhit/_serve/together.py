@@ -1,0 +1,116 @@
+"""Answers the request `all`: runs its calls in order, closes the instance, and commits only if each call has returned (docs/calls.md)."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from zhit._serve.handles import Handles
+from zhit._serve.naming import Namer
+from zhit._wire.keys import Fields, Request
+from zhit._wire.messages import JOIN_BYTES, Buffers, Packed, collect, joined, read
+from zhit.client import Lost
+from zhit.server import _exit_if_child, cancelled, thread
+
+Run = Callable[[Request, Buffers], tuple[object, Packed]]  # Runs one call, and returns its result and its reply.
+
+
+class Calls:
+    """One request's calls. Their replies go out together, because a caller can use none of them before the final message."""
+
+    __slots__ = ("_error_reply", "_failure", "_handles", "_namer", "_parts", "_results")
+
+    def __init__(self, handles: Handles, namer: Namer, error_reply: Callable[[BaseException], Packed]) -> None:
+        self._handles, self._namer, self._error_reply = handles, namer, error_reply
+        self._results: list[tuple[str, int | None]] = []  # Each call's method, and the number of its result if that is one handle.
+        self._parts: list[bytes | memoryview] = []  # Two for each piece.
+        self._failure: BaseException | None = None
+
+    def run(self, messages: list[io.BytesIO], run: Run) -> None:
+        """Stops at the first error or cancellation. Empties `messages`, so that each is freed after its call."""
+        messages.reverse()
+        while not self._failure:
+            if (thread.caller or thread.connection) and cancelled():  # This also turns the reply into a failure with code 125.
+                self._failure = Lost("the caller stopped waiting before the end of its block")
+            elif not messages:
+                return
+            else:
+                self._namer.next_call()
+                try:
+                    reply = self._run_one(*_read(messages.pop().getvalue()), run)
+                except KeyboardInterrupt:
+                    raise
+                except BaseException as error:  # noqa: BLE001 - sent to the caller
+                    self._failure, reply = error, joined(self._error_reply(error))
+                self._parts += (b'{"piece":%d}\n' % len(reply), reply)
+
+    def finish(self, name: str, close: Callable[[BaseException | None], None], destroy: Callable[[], None]) -> Packed:
+        """Closes the instance with its method `name`, runs the destructors, and returns the whole reply."""
+        last_call = self._namer.begin_closing(name)
+        stays_named = self._failure is not None  # Reports show the request's first error.
+        try:
+            close(self._failure)
+            final, stays_named = b'{"value":null}\n', True
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # noqa: BLE001 - sent to the caller
+            final = joined(self._error_reply(error))
+        _exit_if_child()
+        self._failure = None  # Its traceback refers to the objects.
+        destroy()
+        if stays_named:
+            self._namer.restore(last_call)
+        parts = [*self._parts, counted(final, len(self._parts) // 2)]
+        return b"".join(parts) if sum(map(len, parts)) <= JOIN_BYTES else parts
+
+    def _run_one(self, call: Request, buffers: Buffers, run: Run) -> bytes:
+        action = call.get("do", "call")
+        if action != "call" and (action != "open" or self._results):
+            raise ValueError(f"cannot do {action!r:.50} in the request all: write call, or open as its first message")
+        if call.get("last"):
+            raise ValueError("cannot use last in the request all: that request closes the instance itself; leave the key out")
+        method = f"{call.get('method', action)!s:.100}"
+        if "of" in call:
+            if "object" in call or action == "open":
+                raise ValueError(f"cannot use of in {method}: it replaces the key object of a call; send only one of them")
+            call["object"] = self._handle_of(call.pop("of"), f"call {method} on")
+        if buffers is not None:
+            for marker in _result_markers(call):
+                marker.update({"$": "handle", "v": self._handle_of(marker.get("v"), f"pass to {method}")})
+        handles, before = self._handles, self._handles.last
+        value, reply = run(call, buffers)
+        created = [handles.find(number) for number in range(before + 1, handles.last + 1)]
+        if any(map(handles.is_generator, created)):
+            raise TypeError(f"cannot return a generator from {method} in later: it would never run; return a list, or use open")
+        self._results.append((method, handles.last if len(created) == 1 and created[0] is value else None))
+        return joined(reply)  # The parts may point into memory that the next call changes.
+
+    def _handle_of(self, index: object, use: str) -> int:
+        if type(index) is not int or not 0 <= index < len(self._results):
+            raise ValueError(f"cannot {use} the result of call {index!r:.50}: there is no such earlier call; count from 0, including open")
+        method, number = self._results[index]
+        if number is None:
+            raise TypeError(
+                f"cannot {use} the result of {method}: it is not one handle; read it after the block, or add its type to `handles`"
+            )
+        return number
+
+
+def counted(final: Packed, ran: int) -> bytes:
+    """Adds the key `ran` to a final message. Without it, a caller would conclude that this server does not know `all`."""
+    line, _, buffers = joined(final).partition(b"\n")
+    return b'%b,"ran":%d}\n%b' % (line[:-1], ran, buffers)
+
+
+def _read(message: bytes) -> tuple[Request, Buffers]:
+    return read(message if len(message) <= JOIN_BYTES else collect([message]))  # `collect` copies a large buffer only once.
+
+
+def _result_markers(call: Request) -> Iterator[Fields]:
+    pending: list[Any] = [call]
+    while pending:
+        if type(part := pending.pop()) is dict and part.get("$") == "result":
+            yield part
+        else:
+            pending += [item for item in (part.values() if type(part) is dict else part) if type(item) in (list, dict)]
