@@ -21,7 +21,11 @@
 /**
  * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
  *
- * @typedef {AskOptions & { into?: import("node:stream").Writable }} CallOptions
+ * @typedef {AskOptions & NamesOption & { into?: import("node:stream").Writable }} CallOptions
+ */
+/**
+ * @typedef {object} NamesOption
+ * @property {readonly string[]} [names] The positional parameters as you know them. If one has moved, the call fails.
  */
 /**
  * @typedef {object} Progress
@@ -208,6 +212,23 @@ export class Instance {
      */
     static with<T>(hit: Hit | string, args: readonly unknown[], kwargs: NamedArguments, work: (instance: Instance) => T | Promise<T>, options?: AskOptions): Promise<T>;
     /**
+     * Like `with`, but sends all calls of `work` in one request once it has returned. If it throws, nothing is sent. The
+     * server stops at the first error, and commits only if there is none. Arrays of numbers arrive as after `connect`.
+     *
+     *     const total = await Instance.later("shop.sock", [], {}, (shop) => shop.call("cart").call("put", ["tea", 4]));
+     *     console.log(total.get());
+     *
+     * @template T
+     * @param {Hit | string} hit A new Hit without a session, or the addresses for one.
+     * @param {readonly unknown[]} args The positional arguments of the class.
+     * @param {NamedArguments} kwargs Its named arguments.
+     * @param {(instance: Later) => T | Promise<T>} work
+     * @param {Pick<AskOptions, "signal">} [options]
+     * @returns {Promise<T>} The result of `work`.
+     * @throws {Raised | Failed | Busy | Lost}
+     */
+    static later<T>(hit: Hit | string, args: readonly unknown[], kwargs: NamedArguments, work: (instance: Later) => T | Promise<T>, options?: Pick<AskOptions, "signal">): Promise<T>;
+    /**
      * Like `open` without arguments, but arrays of numbers arrive as typed arrays. Use this for a C server.
      *
      * @param {Hit | string} hit A new Hit, or the addresses for one.
@@ -276,6 +297,31 @@ export class Handle {
     [Symbol.dispose](): void;
 }
 /**
+ * Stands for the instance of `Instance.later`, or for the result of a call in its block. If that result will be a handle,
+ * you can call it or pass it as an argument within the block.
+ *
+ * @template [T=any]
+ */
+export class Later<T = any> {
+    /**
+     * Copies the arguments, and adds the call to the block.
+     *
+     * @template [R=any]
+     * @param {string} method
+     * @param {readonly unknown[]} [args]
+     * @param {NamedArguments} [kwargs]
+     * @param {NamesOption} [options]
+     * @returns {Later<R>}
+     */
+    call<R = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: NamesOption): Later<R>;
+    /**
+     * Returns the result once `Instance.later` has ended. Without one, it throws an Error whose `cause` is the reason.
+     *
+     * @returns {T}
+     */
+    get(): T;
+}
+/**
  * A duration is a number of milliseconds, or text with a unit, such as "2s".
  */
 export type HitOptions = {
@@ -330,8 +376,14 @@ export type AskOptions = {
 /**
  * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
  */
-export type CallOptions = AskOptions & {
+export type CallOptions = AskOptions & NamesOption & {
     into?: import("node:stream").Writable;
+};
+export type NamesOption = {
+    /**
+     * The positional parameters as you know them. If one has moved, the call fails.
+     */
+    names?: readonly string[] | undefined;
 };
 export type Progress = {
     done: number;

@@ -1,7 +1,7 @@
 // libraries/node/check compiles this page with the types of the package.
 
 import fs from "node:fs";
-import { Hit, type HitOptions, type Handle, Instance, Lost, Raised } from "zhit";
+import { Hit, type HitOptions, type Handle, Instance, type Later, Lost, Raised } from "zhit";
 
 interface Rendering {
   scale: number;
@@ -32,7 +32,13 @@ try {
   (await page.call<Buffer>("render", [], { scale: 2 }, { signal: AbortSignal.timeout(1) })).readUInt8();
   await Instance.open("pdf.sock", [], rendering);
   (await Instance.with("pdf.sock", [], {}, (other) => other.call<string>("title"))).trim();
-  await doc.call("render", [], rendering);
+  const title: Later<string> = await Instance.later("pdf.sock", [], {}, (other) =>
+    other.call("page", [3], {}, { names: ["number"] }).call<string>("title"),
+  );
+  title.get().trim();
+  // @ts-expect-error A placeholder has no stream to write to.
+  title.call("render", [], {}, { into: process.stdout });
+  await doc.call("render", [3], rendering, { names: ["page"] });
   await page.call("render", [], rendering);
   await page.call("render", [], {} as Record<string, unknown>);
   // @ts-expect-error The named arguments are no array.

@@ -48,3 +48,7 @@ def test_only_a_normal_end_of_with_commits_and_close_waits_for_destructors(site)
 def test_large_values_are_copied_only_once(site):
     site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
     assert run(site, "large.mjs") == "passed\n"
+
+
+def test_later_sends_one_request_and_tells_which_calls_ran(site):
+    assert site.run("node", Path(__file__).with_name("blocks.mjs")) == "passed\n"

@@ -1,0 +1,114 @@
+// What `Instance.later` sends, and how it reads each kind of reply. A mock stands in for the listener.
+
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import net from "node:net";
+import { Readable } from "node:stream";
+import { Busy, Failed, Hit, Instance, Lost } from "../../../libraries/node/zhit.mjs";
+
+const address = "mock.sock";
+let answer;
+let requests = [];
+const mock = net.createServer((socket) => {
+  socket.on("data", (bytes) => {
+    requests.push(bytes.subarray(5).toString());
+    socket.end(answer);
+  });
+});
+await once(mock.listen(address), "listening");
+
+function frame(type, payload) {
+  const head = Buffer.from(`${type}....`);
+  head.writeUInt32BE(payload.length, 1);
+  return Buffer.concat([head, Buffer.from(payload, "latin1")]);
+}
+const line = (head) => `${JSON.stringify(head)}\n`;
+const piece = (head) => line({ piece: line(head).length }) + line(head);
+const reply = (pieces, last) => frame("E", pieces.map(piece).join("") + line(last));
+const error = (name) => ({ error: { classes: [`builtins:${name}`], message: "no" } });
+const opened = { value: null };
+
+let made;
+function threeCalls(frames, hit = address) {
+  [answer, requests] = [frames, []];
+  return Instance.later(hit, ["tea"], {}, (shop) => {
+    const bytes = Buffer.from("a");
+    const cart = shop.call("cart", [bytes]);
+    bytes.fill("b");
+    return (made = [cart, cart.call("put", [1], {}, { names: ["count"] }), shop.call("pay", [[cart]])]);
+  });
+}
+const results = () => made.map((later) => later.get());
+const allThrow = (pattern) => made.forEach((later) => assert.throws(() => later.get(), pattern));
+const values = [opened, { value: 1 }, { value: 2 }, { value: 3 }];
+
+assert.equal(await threeCalls(reply(values, { value: null, ran: 4 })), made);
+assert.deepEqual(results(), [1, 2, 3]);
+const messages = [
+  line({ args: ["tea"], kwargs: {}, do: "open", buffers: [] }),
+  `${line({ args: [{ $: "bytes", v: 0 }], kwargs: {}, method: "cart", accept: ["ndarray"], buffers: [1] })}a`,
+  line({ args: [1], kwargs: {}, method: "put", of: 1, names: ["count"], accept: ["ndarray"], buffers: [] }),
+  line({ args: [[{ $: "result", v: 1 }]], kwargs: {}, method: "pay", accept: ["ndarray"], buffers: [] }),
+];
+assert.deepEqual(requests, [line({ do: "all", buffers: messages.map(({ length }) => length) }) + messages.join("")]);
+assert.throws(() => made[0].call("put"), /block of later has ended/);
+
+// A call fails, and so does the close.
+await assert.rejects(
+  threeCalls(reply([opened, { value: 1 }, error("KeyError")], { ...error("OSError"), ran: 3 })),
+  (thrown) => thrown.type === "KeyError" && thrown.suppressed.type === "OSError",
+);
+assert.equal(made[0].get(), 1);
+assert.throws(
+  () => made[1].get(),
+  ({ message, cause }) => /put: the call failed/.test(message) && cause.type === "KeyError",
+);
+assert.throws(() => made[2].get(), /pay: the call did not run/);
+
+await assert.rejects(threeCalls(reply(values, { ...error("OSError"), ran: 4 })), { type: "OSError" });
+assert.deepEqual(results(), [1, 2, 3]);
+
+const end = (code, mayHaveRun) => frame("X", `\0\0\0${code}${"\0".repeat(15)}${mayHaveRun}why`);
+const started = frame("D", piece(opened) + piece({ value: 1 }));
+for (const [frames, expected, outcome] of [
+  [
+    reply([], error("ValueError")),
+    { name: "Raised", message: /upgrade its library to zhit 0.18.0.*no/ },
+    /did not run/,
+  ],
+  [end("\x05", "\0"), Busy, /did not run/],
+  [end("\x07", "\0"), Lost, /did not run/],
+  [end("\x06", "\x01"), Lost, /may have run/],
+  [started, Lost, /may have run/],
+  [Buffer.concat([started, frame("F", "\0\0\0\x7clate")]), Failed, /may have run/],
+  [reply(values.slice(0, 2), { value: null, ran: 2 }), /cannot read the reply/, /may have run/],
+  [reply(values, { value: null, ran: 3 }), /cannot read the reply/, /may have run/],
+]) {
+  await assert.rejects(threeCalls(frames), expected);
+  allThrow(outcome);
+}
+await assert.rejects(threeCalls("", "absent.sock"), { code: "ENOENT" });
+allThrow(/did not run/);
+
+// None of these sends anything.
+const [foreign] = made;
+for (const [expected, work, options, hit = address] of [
+  [/no exchange rate/, () => Promise.reject(new RangeError("no exchange rate"))],
+  [/stream in later/, (shop) => shop.call("read", [Readable.from([])])],
+  [/option into/, (shop) => shop.call("read", [], {}, { into: {} })],
+  [/option names/, (shop) => shop.call("read", [], {}, { names: "page" })],
+  [/outside its block/, (shop) => shop.call("pay", [foreign])],
+  [/instance of later/, (shop) => shop.call("pay", [shop])],
+  [/has not ended yet/, (shop) => shop.call("cart").get()],
+  [/option onProgress/, () => {}, { onProgress() {} }],
+  [{ name: "AbortError" }, () => {}, { signal: AbortSignal.abort() }],
+  [/in a session/, () => {}, {}, new Hit(address, { ttl: "1m" })],
+  [/in a session/, () => {}, {}, new Hit(address, { hit: "key" })],
+]) {
+  await assert.rejects(Instance.later(hit, [], {}, work, options), expected);
+}
+await once(mock.close(), "close");
+assert.deepEqual(requests, []);
+
+console.log("passed");
