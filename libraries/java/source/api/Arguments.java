@@ -9,6 +9,15 @@ public static final class Named {
     }
 }
 
+/** The positional parameters as the caller knows them, from {@link Zhit#names}. */
+public static final class Names {
+    private final List<String> parameters;
+
+    private Names(List<String> parameters) {
+        this.parameters = parameters;
+    }
+}
+
 /** Pass this as an argument of a call to receive the pieces that the method sends. */
 public static final class Into {
     private final OutputStream stream;

@@ -123,3 +123,13 @@ public List<String> signatures() throws IOException {
 public static Named named(String name, Object value) {
     return new Named(Objects.requireNonNull(name, "name"), value);
 }
+
+/**
+ * Guards the positional arguments of a call. If the server has moved one of these parameters, the call throws {@link Raised} without running.
+ *
+ * @param parameters the names of the method's positional parameters, in order
+ * @return an argument for {@code call}, which many calls may share
+ */
+public static Names names(String... parameters) {
+    return new Names(List.of(parameters));
+}

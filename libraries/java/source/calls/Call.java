@@ -1,8 +1,6 @@
 /** One request in the format of docs/calls.md. */
 private final class Call {
     private final Encoder encoder = new Encoder(Zhit.this);
-    private final List<Object> positional = new ArrayList<>();
-    private final Map<String, Object> named = new LinkedHashMap<>();
     private final boolean isOpen; // `open` assumes a Python class: only those take arguments, and asking could create the instance early.
     private InputStream stream;
     private Into into;
@@ -28,13 +26,13 @@ private final class Call {
     }
 
     Call with(String method, Object[] args) throws IOException {
-        // Java passes a single null or String[] as the array of all arguments.
-        for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
-            sort(method, argument);
-        }
-        if (!encoder.arguments(method, positional, named, isOpen ? Server.CLASS : server)) {
+        var arguments = new Arguments(method, args);
+        stream = arguments.stream;
+        into = arguments.into;
+        control = arguments.control;
+        if (!encoder.arguments(arguments, isOpen ? Server.CLASS : server)) {
             server = identifyServer();
-            encoder.arguments(method, positional, named, server);
+            encoder.arguments(arguments, server);
         }
         return this;
     }
@@ -96,33 +94,6 @@ private final class Call {
             mustAskForExit = false;
         }
         return reply;
-    }
-
-    private void sort(String method, Object argument) {
-        Object value = argument instanceof Named ? ((Named) argument).value : argument;
-        if (value instanceof InputStream) {
-            stream = only(method, "InputStream", stream, (InputStream) value);
-        }
-        if (argument instanceof Into) {
-            into = only(method, "Into", into, (Into) argument);
-        } else if (argument instanceof Control) {
-            control = only(method, "Control", control, (Control) argument);
-        } else if (argument instanceof Named) {
-            String name = ((Named) argument).name;
-            if (named.containsKey(name) || name.equals("$")) {
-                throw new IllegalArgumentException("cannot call " + method + ": the name \"" + name + "\" is invalid, or is used twice");
-            }
-            named.put(name, value);
-        } else {
-            positional.add(argument);
-        }
-    }
-
-    private <T> T only(String method, String kind, T earlier, T argument) {
-        if (earlier != null) {
-            throw new IllegalArgumentException("cannot call " + method + ": a call takes at most one " + kind);
-        }
-        return argument;
     }
 }
 

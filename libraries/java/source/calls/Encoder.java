@@ -6,7 +6,7 @@ private static final class Encoder {
     private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
     private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
 
-    private final Zhit hit;
+    private final Object owner; // The Hit whose handles it accepts, or the Plan whose placeholders.
     private final StringBuilder line = new StringBuilder("{");
     private final List<Bulk> buffers = new ArrayList<>();
     private long bufferBytes;
@@ -15,8 +15,8 @@ private static final class Encoder {
     private boolean packsAll; // Whether float[] and short[] travel raw.
     private long furtherItems; // The total number of items in float[] and short[] arguments.
 
-    Encoder(Zhit hit) {
-        this.hit = hit;
+    Encoder(Object owner) {
+        this.owner = owner;
     }
 
     Encoder key(String key) {
@@ -27,20 +27,20 @@ private static final class Encoder {
     }
 
     /** Writes nothing and returns false if the kind of server is unknown, and the form of an argument depends on it. */
-    boolean arguments(String method, List<Object> positional, Map<String, Object> named, Server kind) {
+    boolean arguments(Arguments arguments, Server kind) {
         int start = line.length();
         server = kind;
         needsServer = false;
         packsAll = kind == Server.NATIVE;
         try {
-            writeArguments(method, positional, named);
+            writeArguments(arguments);
         } catch (IllegalArgumentException error) {
             if (line.length() <= LINE_BYTES || furtherItems == 0) {
                 throw error;
             }
             rewind(start); // A Python class gets lists, unless they exceed the limit.
             packsAll = true;
-            writeArguments(method, positional, named);
+            writeArguments(arguments);
         }
         if (needsServer) {
             rewind(start);
@@ -54,17 +54,20 @@ private static final class Encoder {
         bufferBytes = 0;
     }
 
-    private void writeArguments(String method, List<Object> positional, Map<String, Object> named) {
+    private void writeArguments(Arguments arguments) {
         key("args").line.append('[');
-        for (int i = 0; i < positional.size(); i++) {
+        for (int i = 0; i < arguments.positional.size(); i++) {
             separate();
-            argument(method, i + 1, positional.get(i));
+            argument(arguments.method, i + 1, arguments.positional.get(i));
         }
         line.append(']');
-        if (!named.isEmpty()) {
+        if (!arguments.named.isEmpty()) {
             key("kwargs").line.append('{');
-            named.forEach((name, value) -> key(name).argument(method, name, value));
+            arguments.named.forEach((name, value) -> key(name).argument(arguments.method, name, value));
             line.append('}');
+        }
+        if (arguments.names != null) {
+            key("names").list(arguments.names.parameters, 0);
         }
     }
 
@@ -108,7 +111,9 @@ private static final class Encoder {
         } else if (value instanceof Map) {
             map((Map<?, ?>) value, depth);
         } else if (value instanceof Handle) {
-            marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+            marker("handle").line.append(((Handle) value).reference.numberFor(owner)).append('}');
+        } else if (value instanceof Later) {
+            marker("result").line.append(((Later) value).indexFor(owner)).append('}');
         } else if (value instanceof Enum) {
             text(((Enum<?>) value).name());
         } else if (RecordType.of(value.getClass()) != null) {
@@ -283,7 +288,7 @@ private static final class Encoder {
     }
 
     private static String advice(Object value) {
-        if (value instanceof InputStream || value instanceof Into || value instanceof Control || value instanceof Named) {
+        if (value instanceof InputStream || value instanceof Into || value instanceof Control || value instanceof Named || value instanceof Names) {
             return "pass it as an argument of its own";
         } else if (value instanceof OutputStream) {
             return "write new Zhit.Into(stream)";

@@ -14,7 +14,7 @@ private final class Reference {
         return new Call(action, numberFor(Zhit.this));
     }
 
-    long numberFor(Zhit user) {
+    long numberFor(Object user) {
         if (user != Zhit.this) {
             throw new IllegalArgumentException(this + " belongs to another Hit");
         }

@@ -7,6 +7,9 @@ private static final class Reply extends OutputStream {
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final List<Bulk> buffers = new ArrayList<>();
     private Map<?, ?> head; // Null until the line is complete.
+    private List<Reply> replies; // In a reply to `all`, each piece is the reply to a call. Otherwise null.
+    private int maxReplies;
+    private OutputStream pieceTarget; // Gets the current piece.
     private long pieceBytes; // The bytes remaining in the current piece.
     private int bufferIndex;
     private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
@@ -17,6 +20,14 @@ private static final class Reply extends OutputStream {
     Reply(Into into, Class<?> wanted) {
         this.into = into;
         this.wanted = wanted;
+        this.pieceTarget = into == null ? null : into.stream;
+    }
+
+    static Reply toAll(int calls) {
+        var reply = new Reply(null, Object.class);
+        reply.replies = new ArrayList<>();
+        reply.maxReplies = calls;
+        return reply;
     }
 
     @Override
@@ -29,7 +40,7 @@ private static final class Reply extends OutputStream {
         for (int at = offset, end = offset + length; at < end && defect == null && !isAbandoned;) {
             if (pieceBytes > 0) {
                 int count = (int) Math.min(pieceBytes, end - at);
-                into.stream.write(bytes, at, count);
+                pieceTarget.write(bytes, at, count);
                 pieceBytes -= count;
                 at += count;
                 continue;
@@ -104,9 +115,10 @@ private static final class Reply extends OutputStream {
         if (at - start > LINE_BYTES - line.size()) {
             throw invalid("its line has more than " + LINE_BYTES + " bytes (LINE_BYTES)");
         }
-        long piece = into != null && line.size() == 0 && at < end ? plainPiece(bytes, start, at) : -1;
+        boolean takesPieces = into != null || replies != null;
+        long piece = takesPieces && line.size() == 0 && at < end ? plainPiece(bytes, start, at) : -1;
         if (piece >= 0) {
-            pieceBytes = piece;
+            beginPiece(piece);
             return at + 1;
         }
         line.write(bytes, start, at - start);
@@ -116,14 +128,25 @@ private static final class Reply extends OutputStream {
         var json = new Json(Decoder.text(line.toByteArray()));
         Map<?, ?> object = expect(Map.class, json.parse(), "the object in its line");
         line.reset();
-        if (into != null && object.containsKey("piece")) {
-            pieceBytes = size(object.get("piece"));
+        if (takesPieces && object.containsKey("piece")) {
+            beginPiece(size(object.get("piece")));
         } else {
             List<?> sizes = object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of();
             allocate(sizes, json.ndarrays, object.get("value"));
             head = object;
         }
         return at + 1;
+    }
+
+    private void beginPiece(long size) throws ProtocolException {
+        if (replies != null) {
+            if (replies.size() == maxReplies) {
+                throw invalid("it has more results than the request has calls");
+            }
+            replies.add(new Reply(null, Object.class));
+            pieceTarget = replies.get(replies.size() - 1);
+        }
+        pieceBytes = size;
     }
 
     /** Takes bytes that follow the line. */

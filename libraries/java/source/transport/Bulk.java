@@ -17,6 +17,13 @@ private static final class Bulk {
         return (long) length * itemBytes;
     }
 
+    /** Returns a Bulk that later changes of the array do not affect. */
+    Bulk copy() {
+        Object twin = Array.newInstance(array.getClass().getComponentType(), length);
+        System.arraycopy(array, 0, twin, 0, length);
+        return new Bulk(twin);
+    }
+
     boolean isDone() {
         return copied == length;
     }

@@ -17,6 +17,7 @@ private static final class KeptConnection extends RemoteConnection {
     private final long timeoutMillis;
     private volatile boolean awaitsAgreement;
     private boolean isAgreed;
+    private boolean mayStall; // The last request was long, so the socket may still be full of it.
     private volatile Future<?> expiry; // Null until the first Hit has ended.
 
     KeptConnection(Socket tcp, Socket outer, Object route, boolean allowsProxy, long dialledAtNanos) throws IOException {
@@ -50,6 +51,11 @@ private static final class KeptConnection extends RemoteConnection {
         }
         awaitsAgreement = true;
         return ByteBuffer.allocate(length).put(KEEP_OPTION).put(options).array();
+    }
+
+    @Override
+    void onRequest(boolean isShort) {
+        mayStall = !isShort;
     }
 
     /** If the connection arrived at another address than the dialled one, a load balancer may be in between, which must see every Hit. */
@@ -95,8 +101,11 @@ private static final class KeptConnection extends RemoteConnection {
         }
     }
 
-    /** Returns whether the frame was written and the expected bytes came next, all in time. Even the write can stall, behind an upload. */
+    /** Returns whether the frame was written and the expected bytes came next, all in time. Only a timer can limit a write. */
     private boolean trySend(ByteBuffer frame, byte[] expected) {
+        if (!mayStall) {
+            return tryExchange(frame, expected);
+        }
         var isDecided = new AtomicBoolean(); // Future.cancel also reports success for a timer that is already running.
         Future<?> timer = Threads.TIMER.schedule(() -> {
             if (!isDecided.getAndSet(true)) {
@@ -104,17 +113,28 @@ private static final class KeptConnection extends RemoteConnection {
             }
         }, timeoutMillis, TimeUnit.MILLISECONDS);
         try {
-            write(frame);
-            for (byte next : expected) {
-                if (arrived().get() != next) {
-                    return false;
-                }
-            }
-            return !isDecided.getAndSet(true);
-        } catch (IOException error) {
-            return false;
+            return tryExchange(frame, expected) && !isDecided.getAndSet(true);
         } finally {
             timer.cancel(false);
+        }
+    }
+
+    private boolean tryExchange(ByteBuffer frame, byte[] expected) {
+        long endNanos = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(timeoutMillis);
+        try {
+            write(frame);
+            for (int at = 0; at < expected.length;) {
+                setReadTimeout((int) Math.max(TimeUnit.NANOSECONDS.toMillis(endNanos - System.nanoTime()), 1));
+                for (ByteBuffer input = arrived(); input.hasRemaining() && at < expected.length; at++) {
+                    if (input.get() != expected[at]) {
+                        return false;
+                    }
+                }
+            }
+            setReadTimeout(0);
+            return true;
+        } catch (IOException error) {
+            return false;
         }
     }
 }
