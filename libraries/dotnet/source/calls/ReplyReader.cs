@@ -20,6 +20,9 @@ private sealed class ReplyReader : Incoming
         Sink = into == null ? null : into.Destination;
     }
 
+    // Set it to read each piece as a reply, which is how `all` answers its calls.
+    public List<ReplyReader> Pieces { get; set; }
+
     public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
     {
         for (int taken; count > 0 && _error == null; offset += taken, count -= taken)
@@ -32,7 +35,8 @@ private sealed class ReplyReader : Incoming
 
             taken = (int)Math.Min(_pieceBytes, count);
             _pieceBytes -= taken;
-            await transfer.WriteAsync(Sink, bytes, offset, taken).ConfigureAwait(false);
+            var added = Pieces == null ? transfer.WriteAsync(Sink, bytes, offset, taken) : Pieces[Pieces.Count - 1].AddAsync(bytes, offset, taken, transfer);
+            await added.ConfigureAwait(false);
         }
     }
 
@@ -53,6 +57,16 @@ private sealed class ReplyReader : Incoming
     // Throws if the reply is invalid, or has an error.
     public void Finish()
     {
+        var raised = FinishWithError();
+        if (raised != null)
+        {
+            throw raised;
+        }
+    }
+
+    // Like Finish, but returns the reply's error, or null.
+    public Raised FinishWithError()
+    {
         if (_error != null)
         {
             throw _error;
@@ -65,12 +79,14 @@ private sealed class ReplyReader : Incoming
 
         _values = new ValueReader(_hit, _buffers, _isTyped);
         object error;
-        if (_line.TryGetValue("error", out error))
+        if (!_line.TryGetValue("error", out error))
         {
-            var raised = _values.ReadError(error);
-            _hit.DoubtCatalog(raised);
-            throw raised;
+            return null;
         }
+
+        var raised = _values.ReadError(error);
+        _hit.DoubtCatalog(raised);
+        return raised;
     }
 
     // Returns the JSON of a key with its markers, or null.
@@ -160,9 +176,14 @@ private sealed class ReplyReader : Incoming
     private void Begin(Dictionary<string, object> line)
     {
         object json;
-        if (Sink != null && line.TryGetValue("piece", out json))
+        if ((Sink != null || Pieces != null) && line.TryGetValue("piece", out json))
         {
             _pieceBytes = Size(json);
+            if (Pieces != null)
+            {
+                Pieces.Add(new ReplyReader(_hit, null, _isTyped));
+            }
+
             return;
         }
 

@@ -1,0 +1,42 @@
+// The C++ server of test_later.py and test_sessions.py. Like their Python class, it records in the file "log" what has run.
+
+#include "zhit.hpp"
+#include <cstdint>
+#include <fstream>
+#include <numeric>
+
+namespace {
+void note(const std::string &line) { std::ofstream("log", std::ios::app) << line << '\n'; }
+
+enum class Size : std::uint8_t { small = 5, large = 7 };
+struct Cart {
+    double total = 0;
+    ~Cart() { note("destroyed"); }
+};
+} // namespace
+
+int main() {
+    zhit::server server;
+    server.enumeration<Size>("Size").value("small", Size::small).value("large", Size::large);
+    server.type<Cart>("Cart")
+        .method("put(count, price)", [](Cart &cart, int count, double price) { return cart.total += count * price; })
+        .method("pack(size)", [](Cart &, Size size) { return static_cast<int>(size); });
+    server.function("cart()", [] { return std::make_unique<Cart>(); });
+    server.function("total(cart)", [](Cart &cart) { return cart.total; });
+    server.function("sum(numbers)", [](const std::vector<double> &numbers) { return std::accumulate(numbers.begin(), numbers.end(), 0.0); });
+    server.function("twice(numbers)", [](std::vector<double> numbers) {
+        for (double &number : numbers) {
+            number *= 2;
+        }
+        return numbers;
+    });
+    server.function("note(text)", [](const std::string &text) { note(text); });
+    server.function("fail()", [] { throw std::runtime_error("sold out"); });
+    server.function("crash()", [] { abort(); });
+    server.function("stall()", [] {
+        while (!std::ifstream("go")) {
+            usleep(10000);
+        }
+    });
+    return server.serve();
+}

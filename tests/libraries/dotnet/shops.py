@@ -1,0 +1,57 @@
+"""Starts the servers of test_later.py and test_sessions.py. Both record in the file "log" what has run."""
+
+import fixtures
+import pytest
+from common import class_worker
+
+LANGUAGES = ["python", pytest.param("c++", marks=pytest.mark.needs("c++"))]
+
+CLASSES = """
+import os, time
+
+def note(line):
+    with open("log", "a") as log:
+        print(line, file=log)
+
+class Cart:
+    total = 0.0
+    def put(self, count, price):
+        self.total += count * price
+        return self.total
+    def pack(self, size): return size
+
+class Shop:
+    handles = (Cart,)
+    def __init__(self, fault=""):
+        if fault == "open": raise KeyError("closed today")
+        self.fault = fault
+    def __enter__(self): return self
+    def __exit__(self, kind, *_):
+        note("rolled back" if kind else "committed")
+        if self.fault == "exit": raise OSError("disk full")
+    def cart(self): return Cart()
+    def total(self, cart): return cart.total
+    def sum(self, numbers): return float(sum(numbers))
+    def twice(self, numbers): return [2 * float(number) for number in numbers]
+    def note(self, text): note(text)
+    def fail(self): raise RuntimeError("sold out")
+    def crash(self): os._exit(1)
+    def stall(self):
+        while not os.path.exists("go"): time.sleep(0.01)
+
+def factory(): return Shop()
+"""
+
+
+def serve(site, language, name="Shop"):
+    """Starts a worker with one slot."""
+    site.write("log", "")
+    if language == "python":
+        site.write("shop.py", CLASSES)
+        class_worker(site, f"shop:{name}", "--slots", "1")
+    else:
+        site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/shop.cpp"))
+
+
+def log(site):
+    return (site.folder / "log").read_text().splitlines()
