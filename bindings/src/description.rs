@@ -1,0 +1,393 @@
+//! A server's methods and types, checked and resolved.
+
+use std::collections::HashSet;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::listed;
+use crate::method::{Method, Parameter, Passing};
+use crate::types::{Declared, Type};
+
+/// A server's methods and types, in the server's order. Names are unique within each list, and may be any text.
+#[derive(Clone, Debug)]
+pub struct Description {
+    /// The language of the server.
+    pub server: Server,
+    /// The methods of the server itself.
+    pub methods: Vec<Method>,
+    /// The classes of handles.
+    pub classes: Vec<Class>,
+    /// Structs, dataclasses, named tuples and typed dicts. They may be recursive.
+    pub records: Vec<Record>,
+    /// Enums and flags.
+    pub enums: Vec<Enum>,
+    /// The errors that a C server declares, without the prefix `native:`.
+    pub errors: Vec<String>,
+}
+
+/// The language of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Server {
+    /// C or C++, which checks and converts arguments.
+    C,
+    /// Python, which does neither, so each argument must arrive as its declared type.
+    Python,
+}
+
+/// A class of handles.
+#[derive(Clone, Debug)]
+pub struct Class {
+    /// The server's name for it.
+    pub name: String,
+    /// The indices of its direct bases. They form no cycle.
+    pub bases: Vec<usize>,
+    /// The methods that it declares itself. One may hide an inherited method with other parameters or another result.
+    pub methods: Vec<Method>,
+}
+
+/// A record.
+#[derive(Clone, Debug)]
+pub struct Record {
+    /// The server's name for it.
+    pub name: String,
+    /// Its fields.
+    pub fields: Vec<Field>,
+    /// The marker in which it travels, or `None` for a plain object.
+    pub marker: Option<Marker>,
+}
+
+/// The marker of a Python record.
+#[derive(Clone, Debug)]
+pub struct Marker {
+    /// The key `$`: `dataclass` or `namedtuple`.
+    pub kind: &'static str,
+    /// The key `class`, such as `shop:Item`.
+    pub class: String,
+}
+
+/// A field of a record.
+#[derive(Clone, Debug)]
+pub struct Field {
+    /// The server's name for it.
+    pub name: String,
+    /// Its type.
+    pub kind: Type,
+    /// Whether a C server lets a caller omit it.
+    pub is_optional: bool,
+}
+
+/// An enum, or the bits of flags.
+#[derive(Clone, Debug)]
+pub struct Enum {
+    /// The server's name for it.
+    pub name: String,
+    /// Its members. Several may have the same number.
+    pub members: Vec<Member>,
+    /// Whether a value combines members.
+    pub is_flags: bool,
+    /// The key `class` of its marker in Python, such as `shop:Color`.
+    pub class: Option<String>,
+}
+
+/// A member of an enum.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// The server's name for it.
+    pub name: String,
+    /// Its number, if it has one that fits.
+    pub number: Option<i64>,
+}
+
+impl Description {
+    /// Reads the value of the key `types`.
+    pub fn parse(types: &Value) -> Result<Self, String> {
+        let invalid = |cause: String| format!("cannot read the server's types: {cause}");
+        let listed = listed::Types::deserialize(types).map_err(|error| invalid(error.to_string()))?;
+        let server = match listed.language.as_str() {
+            "c" => Server::C,
+            "python" => Server::Python,
+            other => return Err(invalid(format!("the language {other:?} is unknown; upgrade zhit"))),
+        };
+        let owners = listed.methods.iter().filter_map(|one| one.class.as_ref());
+        let classes = unique(listed.classes.iter().map(|one| &one.name).chain(owners), |name| name);
+        let records = unique(&listed.records, |one| &one.name);
+        let enums = unique(&listed.enums, |one| &one.name);
+        let declared = |name: &str| {
+            let handle = classes.iter().position(|one| *one == name).map(Type::Handle);
+            handle
+                .or_else(|| records.iter().position(|one| one.name == name).map(Type::Record))
+                .or_else(|| enums.iter().position(|one| one.name == name).map(Type::Enum))
+        };
+        let reader = Reader {
+            server,
+            declared: &declared,
+        };
+        let methods = |class: Option<usize>| -> Vec<Method> {
+            let own = listed
+                .methods
+                .iter()
+                .filter(|one| one.class.as_ref() == class.map(|index| classes[index]));
+            unique(own, |one| &one.name)
+                .into_iter()
+                .map(|one| reader.method(one, class))
+                .collect()
+        };
+        let class = |index: usize| Class {
+            name: classes[index].clone(),
+            bases: Vec::new(),
+            methods: methods(Some(index)),
+        };
+        let mut description = Self {
+            server,
+            methods: methods(None),
+            classes: (0..classes.len()).map(class).collect(),
+            records: records.iter().map(|one| reader.record(one)).collect(),
+            enums: enums.iter().copied().map(read_enum).collect(),
+            errors: unique(&listed.errors, |one| &one.name)
+                .iter()
+                .map(|one| one.name.clone())
+                .collect(),
+        };
+        for one in &listed.classes {
+            for base in &one.bases {
+                if let (Some(Type::Handle(class)), Some(Type::Handle(base))) = (declared(&one.name), declared(base))
+                    && !description.is_a(base, class)
+                    && !description.classes[class].bases.contains(&base)
+                {
+                    description.classes[class].bases.push(base);
+                }
+            }
+        }
+        Ok(description)
+    }
+
+    /// Returns a class and then each of its ancestors once, depth first.
+    pub fn lineage(&self, class: usize) -> Vec<usize> {
+        let (mut found, mut waiting) = (Vec::new(), vec![class]);
+        while let Some(next) = waiting.pop() {
+            if !found.contains(&next) {
+                found.push(next);
+                waiting.extend(self.classes[next].bases.iter().rev());
+            }
+        }
+        found
+    }
+
+    /// Whether `class` is `base` or derives from it.
+    pub fn is_a(&self, class: usize, base: usize) -> bool {
+        self.lineage(class).contains(&base)
+    }
+
+    /// Returns the methods that a handle of this class runs, including inherited ones. A class's method hides those of
+    /// its ancestors, and among unrelated bases the first one wins.
+    pub fn methods_of(&self, class: usize) -> Vec<&Method> {
+        let mut found: Vec<(usize, &Method)> = Vec::new();
+        for owner in self.lineage(class) {
+            for method in &self.classes[owner].methods {
+                match found.iter_mut().find(|(_, other)| other.name == method.name) {
+                    Some(hidden) if self.is_a(owner, hidden.0) => *hidden = (owner, method),
+                    Some(_) => {}
+                    None => found.push((owner, method)),
+                }
+            }
+        }
+        found.into_iter().map(|(_, method)| method).collect()
+    }
+
+    /// Whether a type, one of its parts or a field of one of its records passes a test.
+    pub fn contains(&self, kind: &Type, test: impl Fn(&Type) -> bool) -> bool {
+        let (mut seen, mut waiting) = (HashSet::new(), vec![kind]);
+        while let Some(next) = waiting.pop() {
+            if test(next) {
+                return true;
+            }
+            match next {
+                Type::Record(index) if seen.insert(index) => {
+                    waiting.extend(self.records[*index].fields.iter().map(|field| &field.kind));
+                }
+                _ => waiting.extend(next.parts()),
+            }
+        }
+        false
+    }
+
+    /// Whether the caller can download a method's output: a C server's pieces, or the bytes that Python yields.
+    pub fn can_download(&self, method: &Method) -> bool {
+        let may_yield_bytes =
+            matches!(&method.result, Type::Generator(item) if matches!(**item, Type::Bytes | Type::Any));
+        method.sends_pieces || (self.server == Server::Python && may_yield_bytes)
+    }
+
+    /// Whether `later` offers a method. Its one request has no room for uploads, downloads or generators, and it reports
+    /// no progress.
+    pub fn can_run_later(&self, method: &Method) -> bool {
+        method.upload().is_none()
+            && !method.sends_pieces
+            && !self.contains(&method.result, |kind| matches!(kind, Type::Generator(_)))
+    }
+}
+
+/// Keeps the first item with each name.
+fn unique<'a, T>(items: impl IntoIterator<Item = &'a T>, name: impl Fn(&'a T) -> &'a String) -> Vec<&'a T> {
+    let mut seen = HashSet::new();
+    items.into_iter().filter(|item| seen.insert(name(item))).collect()
+}
+
+fn read_enum(listed: &listed::Enum) -> Enum {
+    let member = |one: &listed::Member| Member {
+        name: one.name.clone(),
+        number: one.number(),
+    };
+    Enum {
+        name: listed.name.clone(),
+        members: unique(&listed.members, |one| &one.name)
+            .into_iter()
+            .map(member)
+            .collect(),
+        is_flags: listed.flags,
+        class: listed.class.clone(),
+    }
+}
+
+/// Reads the items that mention types.
+struct Reader<'a> {
+    server: Server,
+    declared: Declared<'a>,
+}
+
+impl Reader<'_> {
+    fn method(&self, listed: &listed::Method, class: Option<usize>) -> Method {
+        let parameter = |one: &listed::Parameter| {
+            let Field {
+                name,
+                kind,
+                is_optional,
+            } = self.field(one);
+            let passing = match (one.positional, one.keyword) {
+                (true, _) => Passing::Position,
+                (false, true) => Passing::Keyword,
+                (false, false) => Passing::Name,
+            };
+            Parameter {
+                name,
+                kind,
+                is_optional,
+                passing,
+            }
+        };
+        Method {
+            name: listed.name.clone(),
+            class,
+            parameters: unique(&listed.parameters, |one| &one.name)
+                .into_iter()
+                .map(parameter)
+                .collect(),
+            result: if listed.result == "void" {
+                Type::Void
+            } else {
+                Type::parse(&listed.result, self.declared)
+            },
+            sends_pieces: listed.pieces,
+            reports_progress: listed.progress,
+            takes_more: listed.more,
+        }
+    }
+
+    fn record(&self, listed: &listed::Record) -> Record {
+        let kind = ["dataclass", "namedtuple"]
+            .into_iter()
+            .find(|kind| *kind == listed.marker);
+        Record {
+            name: listed.name.clone(),
+            fields: unique(&listed.fields, |one| &one.name)
+                .into_iter()
+                .map(|one| self.field(one))
+                .collect(),
+            marker: kind
+                .zip(listed.class.clone())
+                .map(|(kind, class)| Marker { kind, class }),
+        }
+    }
+
+    fn field(&self, listed: &listed::Parameter) -> Field {
+        let may_be_missing = self.server == Server::C && listed.kind.ends_with('?');
+        Field {
+            name: listed.name.clone(),
+            kind: Type::parse(&listed.kind, self.declared),
+            is_optional: listed.optional || listed.default.is_some() || may_be_missing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_c_lets_a_caller_omit_a_nullable_parameter() {
+        let parameters = json!([
+            {"name": "a", "type": "int?"}, {"name": "b", "type": "int", "default": 0},
+            {"name": "c", "type": "int", "optional": true}, {"name": "d", "type": "int"},
+        ]);
+        for (language, expected) in [("c", [true, true, true, false]), ("python", [false, true, true, false])] {
+            let types = json!({"language": language, "methods": [{"name": "f", "parameters": parameters}]});
+            let method = Description::parse(&types).unwrap().methods.remove(0);
+            assert_eq!(
+                method.parameters.iter().map(|one| one.is_optional).collect::<Vec<_>>(),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn the_most_derived_method_wins_and_cycles_are_cut() {
+        let types = json!({
+            "language": "c",
+            "methods": [{"name": "f", "class": "Top"}, {"name": "f", "class": "Right"}],
+            "classes": [
+                {"name": "Bottom", "bases": ["Left", "Right", "Missing"]}, {"name": "Left", "bases": ["Top"]},
+                {"name": "Right", "bases": ["Top"]}, {"name": "Top", "bases": ["Bottom", "Top"]},
+            ],
+        });
+        let description = Description::parse(&types).unwrap();
+        assert_eq!(description.lineage(0), [0, 1, 3, 2]);
+        assert_eq!(description.lineage(3), [3]);
+        assert_eq!(description.methods_of(0), [&description.classes[2].methods[0]]);
+    }
+
+    #[test]
+    fn later_offers_no_upload_download_or_generator() {
+        let types = json!({
+            "language": "python",
+            "methods": [
+                {"name": "plain", "result": "Tree"}, {"name": "nested", "result": "Lazy[]"}, {"name": "down", "pieces": true},
+                {"name": "up", "parameters": [{"name": "file", "type": "stream?"}]},
+            ],
+            "records": [
+                {"name": "Tree", "fields": [{"name": "children", "type": "Tree[]"}]},
+                {"name": "Lazy", "fields": [{"name": "items", "type": "generator<int>"}]},
+            ],
+        });
+        let description = Description::parse(&types).unwrap();
+        let offered: Vec<_> = description
+            .methods
+            .iter()
+            .map(|one| description.can_run_later(one))
+            .collect();
+        assert_eq!(offered, [true, false, false, false]);
+    }
+
+    #[test]
+    fn members_keep_numbers_beyond_53_bits() {
+        let members = json!([{"name": "A", "value": {"$": "int", "v": "-8000000000000000"}}, {"name": "B", "value": 2}, {"name": "C"}]);
+        let types = json!({"language": "python", "methods": [], "enums": [{"name": "E", "members": members}]});
+        let members = Description::parse(&types).unwrap().enums.remove(0).members;
+        assert_eq!(
+            members.iter().map(|one| one.number).collect::<Vec<_>>(),
+            [Some(i64::MIN), Some(2), None]
+        );
+    }
+}

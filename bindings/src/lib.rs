@@ -1,0 +1,22 @@
+//! Writes the source code of typed clients from the `types` in a server's reply to `list`, which
+//! libraries/call-extensions.md specifies.
+//!
+//! [`Description`] holds the decisions that all languages share. Each language's module only spells them.
+
+mod java;
+mod typescript;
+
+mod options;
+
+mod description;
+mod listed;
+mod method;
+pub mod names;
+mod types;
+
+pub use description::{Class, Description, Enum, Field, Marker, Member, Record, Server};
+pub use java::java;
+pub use method::{Method, Parameter, Passing};
+pub use options::{Language, Options};
+pub use types::Type;
+pub use typescript::typescript;

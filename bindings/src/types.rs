@@ -1,0 +1,210 @@
+//! The type of a parameter, result or field.
+
+/// `DEPTH` of the call format: no value is nested more deeply.
+const MAX_DEPTH: usize = 100;
+
+/// A parsed type.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Type {
+    /// A type that the server does not declare, or that this release does not know.
+    Any,
+    /// No value. Only a method's whole result has this type.
+    Void,
+    /// `bool`.
+    Bool,
+    /// `uint8`.
+    Uint8,
+    /// `int16`.
+    Int16,
+    /// `int`, with 32 bits.
+    Int,
+    /// `int64`. In Python, it stands for any `int`.
+    Int64,
+    /// `float`, with 32 bits.
+    Float,
+    /// `double`.
+    Double,
+    /// `text`.
+    Text,
+    /// `text|bytes`. A C server returns text, and Python may return either.
+    TextOrBytes,
+    /// `bytes`.
+    Bytes,
+    /// `stream`. See [`Method::upload`](crate::Method::upload).
+    Stream,
+    /// `timedelta`.
+    Timedelta,
+    /// `datetime`. In Python, it may have no offset.
+    Datetime,
+    /// `date`.
+    Date,
+    /// `time`.
+    Time,
+    /// `decimal`.
+    Decimal,
+    /// `uuid`.
+    Uuid,
+    /// `path`.
+    Path,
+    /// `T?`. `T` is never optional itself, nor `Any`.
+    Optional(Box<Type>),
+    /// `T[]`, or `T[4]`, whose length the server checks.
+    List(Box<Type>),
+    /// `set<T>`.
+    Set(Box<Type>),
+    /// `dict<K, V>`, or `map<V>`, whose keys are `Text`.
+    Dict(Box<Type>, Box<Type>),
+    /// `tuple<T, U>`.
+    Tuple(Vec<Type>),
+    /// `generator<T>`.
+    Generator(Box<Type>),
+    /// A handle, with its index in [`Description::classes`](crate::Description::classes).
+    Handle(usize),
+    /// A record, with its index in [`Description::records`](crate::Description::records).
+    Record(usize),
+    /// An enum or flags, with the index in [`Description::enums`](crate::Description::enums).
+    Enum(usize),
+}
+
+/// Finds the class, record or enum with a name.
+pub(crate) type Declared<'a> = &'a dyn Fn(&str) -> Option<Type>;
+
+impl Type {
+    /// Parses the type of a value. Each part that it does not understand becomes `Any`.
+    pub(crate) fn parse(text: &str, declared: Declared) -> Self {
+        Self::parse_at(0, text, declared)
+    }
+
+    fn parse_at(depth: usize, text: &str, declared: Declared) -> Self {
+        let text = text.trim();
+        let part = |text| Self::parse_at(depth + 1, text, declared);
+        if depth > MAX_DEPTH {
+            Self::Any
+        } else if let Some(known) = Self::plain(text).or_else(|| declared(text)) {
+            known
+        } else if let Some(inner) = text.strip_suffix('?') {
+            match part(inner) {
+                nullable @ (Self::Any | Self::Optional(_)) => nullable,
+                other => Self::Optional(other.into()),
+            }
+        } else if let Some((item, _length)) = text.strip_suffix(']').and_then(|rest| rest.rsplit_once('[')) {
+            Self::List(part(item).into())
+        } else if let Some((name, items)) = text.strip_suffix('>').and_then(|rest| rest.split_once('<')) {
+            match (name, split(items).as_slice()) {
+                ("set", [item]) => Self::Set(part(item).into()),
+                ("generator", [item]) => Self::Generator(part(item).into()),
+                ("map", [value]) => Self::Dict(Self::Text.into(), part(value).into()),
+                ("dict", [key, value]) => Self::Dict(part(key).into(), part(value).into()),
+                ("tuple", all) if !items.is_empty() => Self::Tuple(all.iter().copied().map(part).collect()),
+                _ => Self::Any,
+            }
+        } else {
+            Self::Any
+        }
+    }
+
+    fn plain(name: &str) -> Option<Self> {
+        Some(match name {
+            "any" => Self::Any,
+            "bool" => Self::Bool,
+            "uint8" => Self::Uint8,
+            "int16" => Self::Int16,
+            "int" => Self::Int,
+            "int64" => Self::Int64,
+            "float" => Self::Float,
+            "double" => Self::Double,
+            "text" => Self::Text,
+            "text|bytes" => Self::TextOrBytes,
+            "bytes" => Self::Bytes,
+            "stream" => Self::Stream,
+            "timedelta" => Self::Timedelta,
+            "datetime" => Self::Datetime,
+            "date" => Self::Date,
+            "time" => Self::Time,
+            "decimal" => Self::Decimal,
+            "uuid" => Self::Uuid,
+            "path" => Self::Path,
+            _ => return None,
+        })
+    }
+
+    /// Returns `T` for `T?`, and any other type unchanged.
+    #[must_use]
+    pub fn required(&self) -> &Self {
+        match self {
+            Self::Optional(inner) => inner,
+            other => other,
+        }
+    }
+
+    /// Whether this is one of the six types of numbers, which a C server packs into arrays.
+    pub fn is_number(&self) -> bool {
+        matches!(
+            self,
+            Self::Uint8 | Self::Int16 | Self::Int | Self::Int64 | Self::Float | Self::Double
+        )
+    }
+
+    /// Returns the types that this one is written with. A record's fields do not count.
+    pub fn parts(&self) -> Vec<&Self> {
+        match self {
+            Self::Optional(item) | Self::List(item) | Self::Set(item) | Self::Generator(item) => vec![item],
+            Self::Dict(key, value) => vec![key, value],
+            Self::Tuple(items) => items.iter().collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Splits at the commas that are outside angle brackets.
+fn split(list: &str) -> Vec<&str> {
+    let mut depth = 0;
+    list.split(|letter| {
+        depth += i64::from(letter == '<') - i64::from(letter == '>');
+        letter == ',' && depth == 0
+    })
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Type::{self, Any, Dict, Double, Generator, Int, List, Optional, Record, Set, Text, Tuple};
+
+    fn parse(text: &str) -> Type {
+        Type::parse(text, &|name| (name == "Row").then_some(Record(3)))
+    }
+
+    #[test]
+    fn suffixes_apply_from_left_to_right() {
+        assert_eq!(parse("Row?[]"), List(Optional(Record(3).into()).into()));
+        assert_eq!(parse("double[4]?"), Optional(List(Double.into()).into()));
+    }
+
+    #[test]
+    fn commas_belong_to_the_nearest_brackets() {
+        let pair = Tuple(vec![Int, Set(Text.into())]);
+        assert_eq!(
+            parse("dict<tuple<int, set<text>>, map<int>>"),
+            Dict(pair.into(), Dict(Text.into(), Int.into()).into())
+        );
+    }
+
+    #[test]
+    fn an_unknown_part_becomes_any() {
+        for text in [
+            "",
+            "Other",
+            "Other?",
+            "void",
+            "map<int, int>",
+            "tuple<>",
+            "set<int",
+            "queue<int>",
+            "]",
+        ] {
+            assert_eq!(parse(text), Any, "{text}");
+        }
+        assert_eq!(parse("generator<Other>"), Generator(Any.into()));
+        assert_eq!(parse(&format!("int{}", "?".repeat(100_000))), Any);
+    }
+}
