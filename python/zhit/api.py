@@ -1,11 +1,14 @@
 """All of the package's public names, for type hints, editors and tools such as `pdoc zhit.api`.
 
-`from zhit import *` omits `Stream`, `Into` and `Sandbox`, and so do tools that follow `zhit.__all__`. Two classes are exported only
-here: `Page` is the type that `pool.open()` returns, and `ServerTraceback` is the `__cause__` of an exception raised in a server.
+`from zhit import *` omits `Stream`, `Into`, `Sandbox` and `result`, and so do tools that follow `zhit.__all__`. Three classes are exported
+only here: `Page` and `Later` are the types that `pool.open()` and `pool.later()` return, and `ServerTraceback` is the `__cause__` of an
+exception raised in a server.
 
 `ProcessPoolExecutor` is missing from both `__all__` lists, because `import *` would replace the standard class."""
 
+from zhit._caller.later import Later
 from zhit._caller.pages import Page
+from zhit._caller.placeholders import result
 from zhit._caller.proxies import AsyncProxy
 from zhit._caller.transfers import Into, Stream
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
@@ -27,6 +30,7 @@ __all__ = [
     "Failed",
     "Hit",
     "Into",
+    "Later",
     "Lost",
     "Page",
     "Pool",
@@ -40,6 +44,7 @@ __all__ = [
     "label",
     "program",
     "progress",
+    "result",
     "retire",
     "serve",
 ]

@@ -11,7 +11,7 @@ from support import equal
 def test_the_module_has_each_name_of_the_package():
     names = {*zhit.__all__, *zhit._LATER}
     # `import *` must not replace the standard ProcessPoolExecutor.
-    equal(set(zhit.api.__all__), names - {"ProcessPoolExecutor"} | {"Page", "ServerTraceback"})
+    equal(set(zhit.api.__all__), names - {"ProcessPoolExecutor"} | {"Later", "Page", "ServerTraceback"})
     assert all(getattr(zhit.api, name) is getattr(zhit, name) for name in names)
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import support
+import zhit
 from support import ROOT, equal, previous_release
 
 pytestmark = pytest.mark.needs("git")
@@ -126,6 +127,19 @@ def test_the_releases_understand_each_other(site, previous, name):
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
     site.run(sys.executable, shutil.copy(PROGRAMS / "page.py", site.folder), address, page, server, env=using(page))
     equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
+
+
+def test_an_old_server_runs_nothing_of_later(site, previous):
+    site.write("marker.py", "import os\nclass Marker:\n    def __init__(self): os.mkdir('ran')\n    def run(self): pass")
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "marker:Marker", env=using(previous))
+    address = site.listener("--wait", "60s")
+    for uses_pickle in False, True:
+        pool = zhit.Pool("marker:Marker", address=address, pickle=uses_pickle)
+        with pytest.raises(ValueError, match="upgrade its library to zhit 0.18.0 or newer: cannot do 'all'"), pool.later() as marker:
+            ran = marker.run()
+        with pytest.raises(RuntimeError, match="did not run"):
+            zhit.result(ran)
+    assert not (site.folder / "ran").exists()
 
 
 def test_an_old_server_loads_all_parts_of_a_copy(site, previous):

@@ -69,6 +69,12 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
     with tracer.start_as_current_span("request"):
         parent = job("parent")
     equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
+
+with raises(KeyError), tracer.start_as_current_span("request", set_status_on_exception=False), pool.later() as lib:
+    parents = [lib.parent(), lib.parent(), lib.fail()][:2]
+spans = taken({"request": None, **page("request", "all")})
+equal(list(map(zhit.result, parents)), [ids(spans["zhit.call all"])] * 2)
+equal([name for name, span in spans.items() if not span.status.is_ok], ["zhit.call all", "zhit.page"])
 """
     trace = run_page(site, route, code)
     if route == "address":

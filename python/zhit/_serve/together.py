@@ -19,12 +19,12 @@ Run = Callable[[Request, Buffers], tuple[object, Packed]]  # Runs one call, and 
 class Calls:
     """One request's calls. Their replies go out together, because a caller can use none of them before the final message."""
 
-    __slots__ = ("_error_reply", "_failure", "_handles", "_namer", "_parts", "_results")
+    __slots__ = ("_error_reply", "_failure", "_handles", "_namer", "_pieces", "_ran", "_results")
 
     def __init__(self, handles: Handles, namer: Namer, error_reply: Callable[[BaseException], Packed]) -> None:
         self._handles, self._namer, self._error_reply = handles, namer, error_reply
         self._results: list[tuple[str, int | None]] = []  # Each call's method, and the number of its result if that is one handle.
-        self._parts: list[bytes | memoryview] = []  # Two for each piece.
+        self._pieces, self._ran = io.BytesIO(), 0
         self._failure: BaseException | None = None
 
     def run(self, messages: list[io.BytesIO], run: Run) -> None:
@@ -42,8 +42,14 @@ class Calls:
                 except KeyboardInterrupt:
                     raise
                 except BaseException as error:  # noqa: BLE001 - sent to the caller
-                    self._failure, reply = error, joined(self._error_reply(error))
-                self._parts += (b'{"piece":%d}\n' % len(reply), reply)
+                    self._failure, reply = error, self._error_reply(error)
+                self._add_piece([reply] if isinstance(reply, bytes) else reply)
+                del reply  # A view would keep the next call from resizing its buffer.
+
+    def _add_piece(self, parts: list[bytes | memoryview]) -> None:
+        """Copies the parts, which may point into memory that the next call changes."""
+        self._pieces.writelines([b'{"piece":%d}\n' % sum(map(len, parts)), *parts])
+        self._ran += 1
 
     def finish(self, name: str, close: Callable[[BaseException | None], None], destroy: Callable[[], None]) -> Packed:
         """Closes the instance with its method `name`, runs the destructors, and returns the whole reply."""
@@ -61,10 +67,10 @@ class Calls:
         destroy()
         if stays_named:
             self._namer.restore(last_call)
-        parts = [*self._parts, counted(final, len(self._parts) // 2)]
-        return b"".join(parts) if sum(map(len, parts)) <= JOIN_BYTES else parts
+        self._pieces.write(counted(final, self._ran))
+        return self._pieces.getvalue()
 
-    def _run_one(self, call: Request, buffers: Buffers, run: Run) -> bytes:
+    def _run_one(self, call: Request, buffers: Buffers, run: Run) -> Packed:
         action = call.get("do", "call")
         if action != "call" and (action != "open" or self._results):
             raise ValueError(f"cannot do {action!r:.50} in the request all: write call, or open as its first message")
@@ -84,7 +90,7 @@ class Calls:
         if any(map(handles.is_generator, created)):
             raise TypeError(f"cannot return a generator from {method} in later: it would never run; return a list, or use open")
         self._results.append((method, handles.last if len(created) == 1 and created[0] is value else None))
-        return joined(reply)  # The parts may point into memory that the next call changes.
+        return reply
 
     def _handle_of(self, index: object, use: str) -> int:
         if type(index) is not int or not 0 <= index < len(self._results):

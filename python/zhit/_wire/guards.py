@@ -382,7 +382,7 @@ class LimitedNotes(notes.Notes):
         self.count(_weight(line))
         return messages.parse(line)
 
-    def _new_reader(self) -> Reader:
+    def new_reader(self) -> Reader:
         return _Reader(weakref.proxy(self))  # A reference cycle would keep the buffers alive until the next garbage collection.
 
 

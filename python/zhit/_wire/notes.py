@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 
 from zhit._wire.keys import RecordNote, WarningNote
@@ -20,17 +21,22 @@ def pack(note: RecordNote | WarningNote) -> bytes:
     return json.dumps(note, separators=(",", ":")).encode() + b"\n"
 
 
+class _Bytes(io.BytesIO):
+    feed = io.BytesIO.write
+
+
 class Notes:
     """Extracts the notes from the pieces of one reply, and collects the rest."""
 
-    __slots__ = ("_pending", "_reader", "_room", "is_ordinary", "line_bytes", "lines")
+    __slots__ = ("_pending", "_reader", "_room", "has_pieces", "is_ordinary", "line_bytes", "lines")
 
     def __init__(self) -> None:
         self.lines: list[bytes] = []
         self.is_ordinary = False  # Whether the reply's exception is an expected outcome, such as the end of a loop.
+        self.has_pieces = False  # If so, the reply is several messages, and `reply` returns all their bytes.
         self.line_bytes = SHAPED_BYTES  # The maximum length of a line between the pieces of a reply.
         self._pending = bytearray()
-        self._reader: Reader | None = None  # Only used for a long reply.
+        self._reader: Reader | _Bytes | None = None  # Only used for a long reply.
         self._room = NOTES_BYTES + SHAPED_BYTES + RESERVE_BYTES
 
     def feed(self, piece: bytes | memoryview) -> None:
@@ -47,11 +53,11 @@ class Notes:
             self._room, searched = self._room - size, 0
             del pending[:size]
         if len(pending) > JOIN_BYTES:  # The rest is the reply. Any notes beyond the limit end up here, and make it invalid.
-            self._reader = self._new_reader()
+            self._reader = _Bytes() if self.has_pieces else self.new_reader()
             self._reader.feed(bytes(pending))
             pending.clear()
 
-    def _new_reader(self) -> Reader:
+    def new_reader(self) -> Reader:
         return Reader()
 
     def reply(self, last: bytes | Notes) -> bytes | Reader:
@@ -60,6 +66,9 @@ class Notes:
             if not last.startswith(START):
                 return last
             self.feed(last)
+        if isinstance(self._reader, _Bytes):
+            whole, self._reader = self._reader.getvalue(), None
+            return whole
         return self._reader or bytes(self._pending)
 
     def parsed(self) -> list[RecordNote | WarningNote]:

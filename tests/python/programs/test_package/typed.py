@@ -36,6 +36,11 @@ with pdfs.open(b"", password="") as doc:
     assert_type(doc.sheet().text(1), str)
     doc.render(page="3")  # error
     doc.rendre(3)  # error
+with pdfs.later(b"") as doc:
+    png = doc.render(page=3)
+    doc.render(page="3")  # error
+assert_type(zhit.result(png), bytes)
+pdfs.later("text")  # error
 pdfs.open("text")  # error
 pdfs.options(label="/").open()  # error
 pdfs.open(b"").render(3)  # error
