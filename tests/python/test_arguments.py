@@ -22,6 +22,7 @@ VALUES = {
     **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits", "max_waiting", "shrink_after"], 60),
     **dict.fromkeys(["stop_first", "preload", "pickle", "sandbox", "logging", "record_raised", "output_in_errors"], True),
     **dict.fromkeys(["certificate", "ca"], "probe.py"),
+    "keep_connection": False,
     "processes": 1,
     "min_processes": 0,
     "slots": 2,

@@ -39,6 +39,8 @@ def read_frame(stream):
 
 def read_request(stream):
     request, kind = b"", b"D"
+    if stream.peek(1)[:1] == b"H":
+        read_frame(stream)
     while kind == b"D":
         kind, payload = read_frame(stream)
         assert kind in b"DE", kind

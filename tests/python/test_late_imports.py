@@ -62,10 +62,7 @@ class Finder:
             return spec
 
 def use_tls():
-    try:
-        zhit.Hit("tls://127.0.0.1:1", ca="missing.pem")
-    except FileNotFoundError:
-        pass
+    zhit.AsyncHit("tls://127.0.0.1:1")  # It does not connect yet.
 
 sys.meta_path.insert(0, Finder())
 threading.Thread(target=use_tls if sys.argv[1] == "tls" else lambda: classes.find("ssl:SSLError")).start()

@@ -204,15 +204,16 @@ def play(server, *connections):
             equal(received.read(), b"")
 
 
-ANNOUNCE, REQUEST = frame(b"H", b"announce=1"), frame(b"D", b"tea") + frame(b"E")
+KEEP = b"label=\tkeep\nlabel=\n"
+ANNOUNCE, REQUEST = frame(b"H", KEEP + b"announce=1"), frame(b"D", b"tea") + frame(b"E")
 
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize(
     ("connections", "outcome"),
     [
-        ([[(ANNOUNCE, ending(2))], [(REQUEST, frame(b"E", b"ok"))]], b"ok"),
-        ([[(ANNOUNCE, ending(2))], [(REQUEST, ending(5))]], zhit.Lost),
+        ([[(ANNOUNCE, ending(2))], [(frame(b"H", KEEP) + REQUEST, frame(b"E", b"ok"))]], b"ok"),
+        ([[(ANNOUNCE, ending(2))], [(frame(b"H", KEEP) + REQUEST, ending(5))]], zhit.Lost),
         ([[(ANNOUNCE, frame(b"G")), (REQUEST, ending(5))]], zhit.Lost),
         ([[(ANNOUNCE, frame(b"G") + ending(5))]], zhit.Busy),
     ],

@@ -44,7 +44,7 @@ def files(address, shared_site, tmp_path, monkeypatch):
 
 
 def resumes(address, **files):
-    with zhit.Hit(address, **files) as hit:
+    with zhit.Hit(address, **files, keep_connection=False) as hit:
         assert hit.ask(b"x") == b"x"
         return hit.socket.session_reused
 
@@ -62,7 +62,7 @@ def test_later_hits_resume_without_loading_the_files(address, files, monkeypatch
 
 def test_async_hits_resume(address, files):
     async def page():
-        async with zhit.AsyncHit(address, **files) as hit:
+        async with zhit.AsyncHit(address, **files, keep_connection=False) as hit:
             assert await hit.ask(b"x") == b"x"
             return hit.socket.session_reused
 

@@ -28,8 +28,8 @@ const TABLE: &str = "
     node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-raises with-only drop      | node german
     php::client         | client         | php                | tls announce                                                  | php php-openssl openssl
     php::calls          | calls-client   | php-calls          | list drop                                                     | php german
-    python::client      | client         | python             | tls progress cancel announce                                  | openssl
-    python::asyncio     | client         | python-asyncio     | tls progress cancel announce                                  | openssl
+    python::client      | client         | python             | tls progress cancel keep announce                             | openssl
+    python::asyncio     | client         | python-asyncio     | tls progress cancel keep announce                             | openssl
     python::server      | server         | python-server      |                                                               |
     python::calls       | calls-client   | python-calls       | ndarray stream pieces columns failure-raises                  | german
     python::class       | calls-server   | python-class       |                                                               | german
