@@ -6,6 +6,8 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Arrays;
@@ -17,6 +19,7 @@ import java.util.concurrent.FutureTask;
 /** A page of test_calls.py: java -ea Retries ADDRESS BUSY. The first listener has the class Store, and the second has no worker. */
 final class Retries {
     private static final byte[] DATA = new byte[3_000_000];
+    private static final byte[] ANNOUNCE = "announce=1\n".getBytes(StandardCharsets.UTF_8);
     private static final int SKIPPED = 7;
 
     public static void main(String[] words) throws Exception {
@@ -29,8 +32,12 @@ final class Retries {
             thrown(Zhit.Busy.class, () -> Zhit.connect(words[1]).call("upload", source));
             assert Arrays.equals(source.readAllBytes(), Arrays.copyOfRange(DATA, SKIPPED, DATA.length)) : source;
         }
+        try (var hit = Zhit.connect(words[1] + "," + words[0])) {
+            assert hit.call(byte[].class, "echo", DATA, new Zhit.Control()).length == DATA.length;
+        }
         retriesACall(words[0], words[1]);
         hangsUpIfCancelledWithoutASlot();
+        keepsALargeRequestUntilItHasASlot();
         hangsUpIfTheCancelCannotFollowALargeRequest();
         System.out.println("done");
     }
@@ -63,6 +70,23 @@ final class Retries {
         }
     }
 
+    /** The listener could not see the frame C behind it. This request fits into the socket, so it would be complete. */
+    private static void keepsALargeRequestUntilItHasASlot() throws Exception {
+        var control = new Zhit.Control();
+        try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+                var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
+            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.ask(new byte[70_000], control)));
+            new Thread(call).start();
+            try (var link = listener.accept(); var input = new DataInputStream(link.getInputStream())) {
+                assert input.read() == 'H' && Arrays.equals(input.readNBytes(input.readInt()), ANNOUNCE);
+                control.cancel();
+                assert input.read() < 0 : "the request was sent";
+            }
+            assert call.get().mayHaveRun == 0;
+        }
+    }
+
+    // Needed by: 0.17.0, which refuses the option announce.
     private static void hangsUpIfTheCancelCannotFollowALargeRequest() throws Exception {
         var control = new Zhit.Control();
         var request = new byte[32 << 20]; // More than a socket takes.
@@ -70,6 +94,10 @@ final class Retries {
                 var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
             var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.ask(request, control)));
             new Thread(call).start();
+            try (var refused = listener.accept()) {
+                refused.getOutputStream().write(ByteBuffer.allocate(25).put((byte) 'X').putInt(20).putInt(2).array());
+                refused.getInputStream().readAllBytes();
+            }
             try (var link = listener.accept(); var input = link.getInputStream()) {
                 input.readNBytes(100);
                 control.cancel();

@@ -46,3 +46,11 @@ def test_tcp_needs_only_the_standard_modules(site):
     site.worker("--builtin", "echo")
     java, *words = fixtures.java("Command")
     assert site.run(java, "--limit-modules", "java.se", *words, tcp_listener(site, "--wait", "30s"), "an echo") == "an echo\n"
+
+
+def test_a_trace_reaches_the_listener_and_a_traceparent_also_the_calls(site):
+    assert site.run(*fixtures.java("Traces")) == "done\n"
+
+
+def test_an_address_that_has_refused_comes_last_for_five_seconds(site):
+    assert site.run(*fixtures.java("Setbacks")) == "done\n"

@@ -47,8 +47,8 @@ public static final class Control {
 
     /**
      * Asks the server to stop, and returns at once. Any thread may call this. The request waits for the server's answer, which is
-     * usually {@link Failed} with the code 125, and the Hit goes on. But if a stream or a large first request is still being
-     * sent, the Hit ends with {@link Lost}. Later requests with this control fail without running.
+     * usually {@link Failed} with the code 125, and the Hit goes on. But if a stream is still being sent, or a large first
+     * request still waits for its slot, the Hit ends with {@link Lost}. Later requests with this control fail without running.
      */
     public void cancel() {
         isCancelled = true;

@@ -1,4 +1,4 @@
-/** An object that stays in the server until you close it or its Hit. It can be an argument of calls on the same Hit. */
+/** An object that stays in the server until you close it or its Hit. It can be an argument of calls on the same Hit or session. */
 public static final class Handle implements AutoCloseable {
     private final Reference reference;
 
@@ -31,6 +31,17 @@ public static final class Handle implements AutoCloseable {
      */
     public <T> T call(Class<T> type, String method, Object... args) throws IOException {
         return reference.begin("call").invoke(type, method, args);
+    }
+
+    /**
+     * Returns a text that {@link Zhit#restore} accepts in a later web request of this session. Leave this handle open, because closing it
+     * releases the object.
+     *
+     * @return the text, which does not reveal the session's key
+     * @throws IllegalStateException if the Hit is not a session, or this handle is closed
+     */
+    public String save() {
+        return reference.save();
     }
 
     /** Lets the server drop the object before the next call. It does not wait. */

@@ -10,6 +10,7 @@ private final class Call {
     Call(String action, Long object) {
         isOpen = action.equals("open");
         encoder.key("do").value(action, 0);
+        encoder.trace(traceparent);
         if (object != null) {
             encoder.key("object").value(object, 0);
         }

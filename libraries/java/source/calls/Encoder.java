@@ -26,6 +26,12 @@ private static final class Encoder {
         return this;
     }
 
+    void trace(String traceparent) {
+        if (traceparent != null) {
+            key("traceparent").quote(traceparent);
+        }
+    }
+
     /** Writes nothing and returns false if the kind of server is unknown, and the form of an argument depends on it. */
     boolean arguments(Arguments arguments, Server kind) {
         int start = line.length();
@@ -288,7 +294,8 @@ private static final class Encoder {
     }
 
     private static String advice(Object value) {
-        if (value instanceof InputStream || value instanceof Into || value instanceof Control || value instanceof Named || value instanceof Names) {
+        if (value instanceof InputStream || value instanceof Into || value instanceof Control
+                || value instanceof Named || value instanceof Names) {
             return "pass it as an argument of its own";
         } else if (value instanceof OutputStream) {
             return "write new Zhit.Into(stream)";

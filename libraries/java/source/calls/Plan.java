@@ -21,7 +21,7 @@ private static final class Plan {
     /** Adds a call on the result of an earlier one, or on the instance if `target` is 0. */
     synchronized Later call(int target, String method, Object[] args) {
         if (isSealed) {
-            throw new IllegalStateException("cannot call " + method + ": its block has ended, and so has its Hit; move the call into the block");
+            throw new IllegalStateException("cannot call " + method + ": its block has ended; move the call into the block");
         }
         var encoder = new Encoder(this);
         encoder.key("method").quote(method);
@@ -62,6 +62,7 @@ private static final class Plan {
         try {
             var encoder = new Encoder(this);
             encoder.key("do").quote("all");
+            encoder.trace(hit.traceparent);
             encoder.key("buffers").list(sizes, 0);
             parts.addAll(0, encoder.finish());
             Reply reply = Reply.toAll(sizes.size());

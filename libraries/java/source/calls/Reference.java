@@ -15,13 +15,20 @@ private final class Reference {
     }
 
     long numberFor(Object user) {
-        if (user != Zhit.this) {
+        if (user != Zhit.this && !(user instanceof Zhit && sessionKey() != null && sessionKey().equals(((Zhit) user).sessionKey()))) {
             throw new IllegalArgumentException(this + " belongs to another Hit");
         }
         if (isReleased.get()) {
             throw new IllegalStateException("cannot use " + this + ": it is closed");
         }
         return number;
+    }
+
+    String save() {
+        if (sessionKey() == null) {
+            throw new IllegalStateException("cannot save " + this + ": its Hit is not a session; set the option ttl");
+        }
+        return sessionHash() + "." + numberFor(Zhit.this) + "." + kind;
     }
 
     void release() {
