@@ -70,6 +70,8 @@ pub(super) struct Replay {
     reply: Body,
     /// The method of the current request, if it is a call.
     method: Option<String>,
+    /// Whether the current request is `all`.
+    is_all: bool,
     handles: Handles,
 }
 
@@ -102,6 +104,7 @@ impl Replay {
         let mut request = std::mem::take(&mut request.bytes);
         if calls::is_call(&request) {
             self.method = Some(self.handles.method_of(&request));
+            self.is_all = calls::is_all(&request);
             request = self.handles.translate(&request);
         }
         self.sent += 1;
@@ -148,9 +151,9 @@ impl Replay {
     /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns the class of the
     /// error, if the call raised one.
     fn read_answer(&mut self) -> Option<String> {
-        let new = Answer::of(&self.reply);
+        let new = Answer::of(&self.reply, self.is_all);
         if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {
-            let old = Answer::of(recorded);
+            let old = Answer::of(recorded, self.is_all);
             self.handles.learn(old.handles, new.handles);
             *recorded = old.body;
             self.reply = new.body;

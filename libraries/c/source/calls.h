@@ -14,7 +14,7 @@ static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
 
 /**
  * Reports the method that this request calls. `row` is its index in a table of `rows` methods, and `owner` is the name
- * of its type, or NULL.
+ * of its type, or NULL. The totals have one more row, for the request `all`.
  */
 static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
     char name[ZHIT_METHOD_SIZE_];
@@ -28,7 +28,10 @@ static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const cha
     memcpy(name + length, method, rest);
     name[length + rest] = 0;
     hit->has_method = 1;
-    zhit_share_method_(hit, name, row, rows);
+    zhit_share_method_(hit, name);
+    if (!hit->all_word) {
+        zhit_share_row_(hit, name, row, rows + 1);
+    }
     zhit_send_name_(hit, 'M', name);
 }
 
@@ -40,9 +43,38 @@ static inline void zhit_name_other_request_(zhit_hit *hit) {
     }
 }
 
-/** Reports the name of the error with which the request has ended. */
+/** Reports the name of the request's first error. */
 static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
-    hit->has_raised = 1;
-    zhit_share_raised_(hit, name);
-    zhit_send_name_(hit, 'R', name);
+    if (!hit->has_raised) {
+        hit->has_raised = 1;
+        zhit_share_raised_(hit, name);
+        zhit_send_name_(hit, 'R', name);
+    }
+}
+
+/** Begins the request `all`, which names each of its calls. `rows` is the size of the table of methods. */
+static inline void zhit_name_all_(zhit_hit *hit, size_t rows) {
+    hit->all_word = ZHIT_ALL_MARK_;
+    zhit_share_name_(hit, "");
+    zhit_share_row_(hit, "(all)", rows, rows + 1);
+}
+
+/** Ends a call of `all`, and counts it if it has run a method that has returned. */
+static inline void zhit_end_step_(zhit_hit *hit) {
+    hit->all_word += hit->has_method && !hit->has_raised ? 1U << 8 : 0U;
+    hit->has_method = 0;
+    zhit_share_step_end_(hit);
+}
+
+/** Begins the close that ends `all`. The request keeps the name of its last call. */
+static inline void zhit_name_closing_(zhit_hit *hit) {
+    hit->has_method = 1;
+    zhit_send_name_(hit, 'M', "");
+}
+
+/** Prepares for zhit_name_error_, if the error comes from none of the calls of `all`. */
+static inline void zhit_blame_no_step_(zhit_hit *hit) {
+    if (!hit->has_raised) {
+        zhit_share_name_(hit, "");
+    }
 }

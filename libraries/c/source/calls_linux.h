@@ -45,22 +45,39 @@ static inline void zhit_share_name_(zhit_hit *hit, const char *name) {
     uint64_t stamp = hit->first_stamp + hit->request;
     size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
     ZHIT_STORE_(&hit->calls->last[place].stamp, (uint64_t)0);
-    zhit_share_text_(hit->calls->last[place].method, ZHIT_METHOD_SIZE_ / 8, name);
+    ZHIT_STORE_(&hit->calls->last[place].method[ZHIT_METHOD_SIZE_ / 8 - 1], hit->all_word);
+    zhit_share_text_(hit->calls->last[place].method, ZHIT_METHOD_SIZE_ / 8 - (hit->all_word ? 1 : 0), name);
     ZHIT_STORE_(&hit->calls->last[place].raised[0], (uint64_t)0);
     ZHIT_STORE_(&hit->calls->last[place].stamp, stamp);
 }
 
-static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
+/** Chooses the row of the totals that counts the request. */
+static inline void zhit_share_row_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
     if (!hit->calls) {
         return;
     }
-    zhit_share_name_(hit, name);
-    ZHIT_STORE_(&hit->calls->running, hit->first_stamp + hit->request);
     hit->method_row = zhit_min_(row, ZHIT_COUNTED_ - 1);
     if (hit->slot && ZHIT_LOAD_(&hit->totals->rows[hit->method_row].calls) == 0) {
         zhit_share_text_(hit->totals->names[hit->method_row], ZHIT_METHOD_SIZE_ / 8,
                          row < ZHIT_COUNTED_ - 1 ? name : "(other)");
         ZHIT_STORE_(&hit->totals->used, (uint64_t)zhit_min_(rows, ZHIT_COUNTED_));
+    }
+}
+
+static inline void zhit_share_method_(zhit_hit *hit, const char *name) {
+    if (hit->calls) {
+        zhit_share_name_(hit, name);
+        ZHIT_STORE_(&hit->calls->running, hit->first_stamp + hit->request);
+    }
+}
+
+/** Updates the count of the request `all`, and marks its call as finished. */
+static inline void zhit_share_step_end_(zhit_hit *hit) {
+    uint64_t stamp = hit->first_stamp + hit->request;
+    size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
+    if (hit->calls && ZHIT_LOAD_(&hit->calls->last[place].stamp) == stamp) {
+        ZHIT_STORE_(&hit->calls->last[place].method[ZHIT_METHOD_SIZE_ / 8 - 1], hit->all_word);
+        (void)ZHIT_SWAP_(&hit->calls->running, &stamp, 0);
     }
 }
 

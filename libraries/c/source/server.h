@@ -356,4 +356,5 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
     hit->is_answered = 0;
     hit->has_method = 0;
     hit->has_raised = 0;
+    hit->all_word = 0;
 }

@@ -3,6 +3,9 @@ typedef struct zhit_service_ zhit_service_;
 
 #define ZHIT_METHOD_SIZE_ 128 /* the bytes of a name such as "Doc.render", with its 0 byte */
 
+/** In the request `all`, the last word of a shared name has these bits, and a count between them. */
+#define ZHIT_ALL_MARK_ 0xff000000000000ffULL
+
 /** The state of one connection of a server. */
 struct zhit_hit {
     zhit_server server;
@@ -43,6 +46,7 @@ struct zhit_hit {
     /* The current request's method, and the shared memory for reporting it. The pointers may be NULL. */
     int has_method;
     int has_raised;
+    uint64_t all_word; /* in the request `all`: ZHIT_ALL_MARK_ and the count of returned methods; otherwise 0 */
     size_t method_row;
     struct zhit_totals_ *totals;
     struct zhit_calls_ *calls;

@@ -19,6 +19,9 @@ METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
 _WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s3x"), struct.Struct(f"{ERROR_BYTES}sx")
 _AUXILIARY = b"\0\1"  # Stands in place of the exception's name, where it reads as an empty text.
 
+# In the request `all`, the method's name ends early. Its last word has these bits, and between them the count of returned methods.
+_ALL_MARK, _ALL = 0xFF00_0000_0000_00FF, struct.Struct("=xQ")
+
 # The layout in 64-bit words, with the names that calls.rs uses.
 _METHOD_WORDS = 16
 _RAISED_WORDS = 8
@@ -68,6 +71,9 @@ class Namer:
     def next_call(self) -> None:
         """Lets the request `all` name each of its calls."""
 
+    def returned(self) -> None:
+        """Counts a method of the request `all` that has returned."""
+
     def begin_closing(self, name: str) -> bytes:
         """Names the close that ends the request `all`. Returns the report of its last call, for `restore`."""
         self.next_call()
@@ -79,7 +85,7 @@ class Namer:
 
 
 class _InMemory(Namer):
-    __slots__ = ("_calls_at", "_first", "_memory", "_running_at", "_stamp")
+    __slots__ = ("_all_stamp", "_calls_at", "_first", "_memory", "_returned", "_running_at", "_stamp")
 
     def __init__(self, memory: mmap.mmap, slot_at: int) -> None:
         self._memory = memory
@@ -87,12 +93,15 @@ class _InMemory(Namer):
         self._calls_at = slot_at + _LAST * _WORD.size
         self._first: int = _WORD.unpack_from(memory, slot_at + _FIRST * _WORD.size)[0]
         self._stamp = 0  # Of the last request that was reported.
+        self._all_stamp = self._returned = 0  # Of the last request `all`.
 
     def begin(self, method: str) -> None:
         if connection := thread.connection:
             stamp = self._stamp = self._first + connection.request
             _CALL.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES, stamp, method.encode("utf-8", "replace"))
             _WORD.pack_into(self._memory, self._running_at, stamp)
+            if stamp == self._all_stamp:
+                self._write_count()
 
     def begin_auxiliary(self, name: str = "") -> None:
         if name or not self._has_begun():
@@ -106,6 +115,12 @@ class _InMemory(Namer):
 
     def next_call(self) -> None:
         self._stamp = 0
+        if thread.connection and (stamp := self._first + thread.connection.request) != self._all_stamp:
+            self._all_stamp, self._returned = stamp, 0
+
+    def returned(self) -> None:
+        self._returned += 1
+        self._write_count()
 
     def begin_closing(self, name: str) -> bytes:
         at = self._calls_at + self._stamp % _CALLS_KEPT * _CALL_BYTES
@@ -120,6 +135,11 @@ class _InMemory(Namer):
 
     def _has_begun(self) -> bool:
         return thread.connection is not None and self._stamp == self._first + thread.connection.request
+
+    def _write_count(self) -> None:
+        if _WORD.unpack_from(self._memory, self._running_at)[0] == self._all_stamp != 0:
+            end = self._calls_at + self._all_stamp % _CALLS_KEPT * _CALL_BYTES + _RAISED_AT
+            _ALL.pack_into(self._memory, end - _ALL.size, _ALL_MARK | self._returned << 8)
 
     def _write_error(self, name: bytes) -> None:
         stamp = _WORD.unpack_from(self._memory, self._running_at)[0]  # After a hang, the slot may already be serving another Hit.

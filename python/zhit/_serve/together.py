@@ -90,6 +90,8 @@ class Calls:
         if any(map(handles.is_generator, created)):
             raise TypeError(f"cannot return a generator from {method} in later: it would never run; return a list, or use open")
         self._results.append((method, handles.last if len(created) == 1 and created[0] is value else None))
+        if action == "call":
+            self._namer.returned()
         return reply
 
     def _handle_of(self, index: object, use: str) -> int:

@@ -37,6 +37,11 @@ pub(super) fn is_call(request: &[u8]) -> bool {
     line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
 }
 
+/// Whether this is the request `all`, whose buffers are calls, and whose pieces are their replies.
+pub(super) fn is_all(request: &[u8]) -> bool {
+    value_of(line_of(request), b"do") == Some(b"all")
+}
+
 /// Returns a request that closes the Hit, if the recorded server failed after its last reply and the record contains no
 /// such request. Without it, the replay would miss a crash in a destructor.
 pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
@@ -44,7 +49,7 @@ pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
         return None;
     };
     let line = line_of(&last.bytes);
-    let is_closed = value_of(line, b"do") == Some(b"close") || value_of(line, b"last").is_some();
+    let is_closed = matches!(value_of(line, b"do"), Some(b"close" | b"all")) || value_of(line, b"last").is_some();
     let starts = [
         &b"{\"value\":"[..],
         b"{\"error\":{\"classes\":",
@@ -66,6 +71,18 @@ impl Handles {
 
     /// Rewrites a recorded request to use the new handle numbers.
     pub(super) fn translate(&self, request: &[u8]) -> Vec<u8> {
+        let request = self.translate_line(request);
+        let Some(calls) = calls_of(&request) else {
+            return request;
+        };
+        let calls: Vec<_> = calls.into_iter().map(|call| self.translate_line(call)).collect();
+        let sizes: Vec<_> = calls.iter().map(|call| call.len().to_string()).collect();
+        let line = line_of(&request);
+        let changes = sizes_in(line).zip(&sizes).map(|(old, new)| (old.range, new.as_bytes()));
+        [replaced(line, changes), calls.concat()].concat()
+    }
+
+    fn translate_line(&self, request: &[u8]) -> Vec<u8> {
         let line = line_of(request);
         let markers = markers_of(line);
         let numbers = scalars(line).filter(|scalar| match scalar.key {
@@ -78,8 +95,16 @@ impl Handles {
         )
     }
 
-    /// The method of a recorded request, such as `Doc.render`, or another action, such as `open`.
+    /// The method of a recorded request, such as `Doc.render`, or another action, such as `open` or `all(open, put)`.
     pub(super) fn method_of(&self, request: &[u8]) -> String {
+        let Some(calls) = calls_of(request) else {
+            return self.method_in_line(request);
+        };
+        let names: Vec<_> = calls.into_iter().map(|call| self.method_in_line(call)).collect();
+        format!("all({})", shortened(&names.join(", ")))
+    }
+
+    fn method_in_line(&self, request: &[u8]) -> String {
         let line = line_of(request);
         let name = [&b"method"[..], b"name", b"do"]
             .into_iter()
@@ -98,7 +123,8 @@ impl Handles {
 }
 
 impl Answer {
-    pub(super) fn of(reply: &Body) -> Self {
+    /// `is_all` means that each piece is a message.
+    pub(super) fn of(reply: &Body, is_all: bool) -> Self {
         let is_known = reply.missing == reply.tail.len() as u64;
         let known = [&reply.bytes[..], if is_known { &reply.tail[..] } else { &[] }].concat();
         let mut answer = Self::default();
@@ -108,7 +134,12 @@ impl Answer {
             let size = value_of(line, b"piece").and_then(|size| str::from_utf8(size).ok()?.parse().ok());
             let piece;
             (piece, rest) = rest[line.len()..].split_at(size.unwrap_or(0).min(rest.len() - line.len()));
-            answer.body.bytes.extend_from_slice(piece);
+            if is_all {
+                let message = answer.read(piece);
+                answer.body.bytes.extend(message);
+            } else {
+                answer.body.bytes.extend_from_slice(piece);
+            }
         }
         if is_known || line_of(rest).ends_with(b"\n") || rest.len() == known.len() {
             let message = answer.read(rest);
@@ -167,10 +198,25 @@ fn is_error(before: &[u8]) -> bool {
 
 /// Whether these bytes are one line followed by exactly the buffers that it declares.
 fn is_whole_message(bytes: &[u8]) -> bool {
-    let line = line_of(bytes);
-    let sizes = scalars(line).filter(|scalar| scalar.object == 0 && scalar.key == b"buffers");
-    let sizes = sizes.filter_map(|size| str::from_utf8(size.value).ok()?.parse().ok());
-    sizes.fold(line.len(), usize::saturating_add) == bytes.len()
+    buffers_of(bytes).is_some()
+}
+
+/// The buffers of a message, if it has exactly those that it declares.
+fn buffers_of(message: &[u8]) -> Option<Vec<&[u8]>> {
+    let line = line_of(message);
+    let mut rest = &message[line.len()..];
+    let buffers = sizes_in(line).map(|size| rest.split_off(..str::from_utf8(size.value).ok()?.parse::<usize>().ok()?));
+    let buffers = buffers.collect::<Option<Vec<_>>>()?;
+    rest.is_empty().then_some(buffers)
+}
+
+/// The calls of a well-formed request `all`.
+fn calls_of(request: &[u8]) -> Option<Vec<&[u8]>> {
+    is_all(request).then(|| buffers_of(request))?
+}
+
+fn sizes_in(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
+    scalars(line).filter(|scalar| scalar.object == 0 && scalar.key == b"buffers")
 }
 
 fn value_of<'a>(line: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
@@ -200,7 +246,7 @@ mod tests {
     fn answer(reply: &str) -> Answer {
         let mut body = Body::default();
         body.push(reply.as_bytes());
-        Answer::of(&body)
+        Answer::of(&body, false)
     }
 
     fn handle(number: u32) -> String {
@@ -221,6 +267,23 @@ mod tests {
         };
         assert_eq!(handles.translate(request(7).as_bytes()), request(1234).as_bytes());
         assert_eq!(handles.method_of(request(7).as_bytes()), "Doc.add");
+    }
+
+    #[test]
+    fn the_calls_of_all_use_the_new_numbers_too() {
+        let mut handles = Handles::default();
+        handles.learn(answer(&handle(7)).handles, answer(&handle(1234)).handles);
+        let request = |number| {
+            let first = format!("{{\"method\":\"page\",\"object\":{number}}}\n");
+            let second = "{\"method\":\"size\",\"of\":0}\n";
+            format!(
+                "{{\"do\":\"all\",\"buffers\":[{},{}]}}\n{first}{second}",
+                first.len(),
+                second.len()
+            )
+        };
+        assert_eq!(handles.translate(request(7).as_bytes()), request(1234).as_bytes());
+        assert_eq!(handles.method_of(request(7).as_bytes()), "all(Doc.page, size)");
     }
 
     #[test]

@@ -208,9 +208,9 @@ impl Journal {
         work.add_time(took);
         let deadlines = u64::from(status == Some(Status::Deadline));
         work.deadlines += deadlines;
-        if !call.method.is_empty() {
+        if !call.counted_as().is_empty() {
             let method = MethodWork {
-                name: call.method.clone(),
+                name: call.counted_as().to_owned(),
                 calls: 1,
                 micros: took.as_micros() as u64,
                 raised: u64::from(!call.raised.is_empty()),
@@ -253,6 +253,7 @@ impl Journal {
             stderr,
             method: call.method,
             raised: call.raised,
+            returned: call.returned,
         };
         if matches!(status, None | Some(Status::Cancelled)) {
             self.add_unanswered();
@@ -321,6 +322,7 @@ impl Journal {
                         .unwrap_or_default(),
                     method: call.method,
                     raised: call.raised,
+                    returned: call.returned,
                     ..Request::default()
                 }),
             );

@@ -6,6 +6,11 @@
 //!
 //! A request that lists, opens, closes or releases is *auxiliary*, and has an empty name. So has a call of an unknown
 //! method, which also has an error.
+//!
+//! The request `all` overwrites its names for each of its calls, and counts the methods that have returned. In the end,
+//! it has the names of its first error, or else of its last call.
+
+pub(crate) mod framed;
 
 use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
@@ -37,6 +42,13 @@ const SLOT_WORDS: usize = LAST + CALLS_KEPT * CALL_WORDS;
 /// a text, it is empty.
 const AUXILIARY: [u8; 2] = [0, 1];
 
+/// In the request `all`, the last word of the method's name has these bits, which no text has. The bits between them
+/// count the methods that have returned.
+const ALL_MARK: u64 = 0xff00_0000_0000_00ff;
+
+/// The name of the request `all` in metrics.
+const ALL: &str = "(all)";
+
 /// The difference between the stamps of two Hits. The first stamp stays below 2^63, so Python can add to it.
 const HIT_STAMPS: u64 = 1 << 37;
 
@@ -49,6 +61,8 @@ pub struct Call {
     pub raised: String,
     /// The request's purpose.
     pub kind: CallKind,
+    /// If the request is `all`, how many of its methods have returned.
+    pub returned: Option<u64>,
 }
 
 /// The purpose of a request, according to its server.
@@ -64,14 +78,9 @@ pub enum CallKind {
 }
 
 impl Call {
-    /// Handles an `M` frame. An empty name makes the request auxiliary, even if a name for the logs follows.
-    pub(crate) fn on_named(&mut self, method: String) {
-        self.kind = if method.is_empty() || self.kind == CallKind::Auxiliary {
-            CallKind::Auxiliary
-        } else {
-            CallKind::Method
-        };
-        self.method = method;
+    /// The name under which metrics count the request; empty if they don't. The time of `all` belongs to no one method.
+    pub(crate) fn counted_as(&self) -> &str {
+        if self.returned.is_some() { ALL } else { &self.method }
     }
 
     /// Names the error and the method, such as `KeyError in price`.
@@ -171,8 +180,10 @@ impl SlotCalls {
             let method = name(&self.0.until_zero(at + 1, METHOD_WORDS));
             let raised_at = at + 1 + METHOD_WORDS;
             let is_auxiliary = method.is_empty() || self.0.load(raised_at).to_ne_bytes().starts_with(&AUXILIARY);
+            let last_word = self.0.load(raised_at - 1);
             Call {
                 method,
+                returned: (last_word & ALL_MARK == ALL_MARK).then_some((last_word & !ALL_MARK) >> 8),
                 raised: name(&self.0.until_zero(raised_at, RAISED_WORDS)),
                 kind: if is_auxiliary {
                     CallKind::Auxiliary

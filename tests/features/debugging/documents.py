@@ -82,5 +82,11 @@ def report_of(site, error):
     return eventually("the report is written", lambda: path.exists() and path.read_text())
 
 
+def all_of(*calls):
+    """Returns the request `all` with these calls."""
+    messages = [json.dumps(call).encode() + b"\n" for call in calls]
+    return b"".join([json.dumps({"do": "all", "buffers": [len(message) for message in messages]}).encode(), b"\n", *messages])
+
+
 def lines_of(text):
     return [json.loads(line) for line in text.split("\n")[:-1]]

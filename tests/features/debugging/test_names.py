@@ -9,7 +9,7 @@ import pytest
 import zhit
 from support import eventually, free_port, limits, raises
 
-from .documents import lines_of, report_of, servers, without_core_files
+from .documents import all_of, lines_of, report_of, servers, without_core_files
 
 pytestmark = pytest.mark.needs("cc")
 
@@ -76,6 +76,31 @@ def test_calls_errors_and_a_crash_are_logged_and_counted_by_method(site, pool, r
     assert counts == {("Doc.size", "calls"): CALLS, **dict.fromkeys(ones, 1)}
 
 
+@pytest.mark.parametrize("route", ROUTES)
+def test_all_is_logged_once_with_its_last_method_and_counted_apart(site, pool):
+    start = {"do": "open"}, {"method": "create"}, {"method": "size", "of": 1}
+    for more in ([], [{"method": "fail", "args": ["confidential"]}], [{"method": "confidential"}]):
+        with zhit.Hit(pool.address) as hit:
+            hit.ask(all_of(*start, *more))
+    with zhit.Hit(pool.address) as hit:
+        hit.ask(b'{"method":"fail","args":[""]}\n')
+    with zhit.Hit(pool.address) as hit, raises(zhit.Lost, "during Doc.merge, the server"):
+        hit.ask(all_of(*start, {"method": "merge", "of": 1, "args": [{"$": "result", "v": 1}]}))
+
+    eventually("the access log has the crash", lambda: ("Doc.merge", "lost", None) in pool.logged())
+    keys = "method", "returned", "raised"
+    assert [tuple(map(line.get, keys)) for line in lines_of(site.log("access")) if "bytes_in" in line] == [
+        ("Doc.size", 2, None),
+        ("fail", 2, "Broken"),
+        (None, 2, "AttributeError"),
+        ("fail", None, "Broken"),
+        ("Doc.merge", 2, None),
+    ]
+    eventually("the metrics have the crash", lambda: ("(all)", "crashes") in pool.totals())
+    counts = {key: count for key, count in pool.totals().items() if key[1] != "seconds"}
+    assert counts == {("(all)", "calls"): 4, ("(all)", "raised"): 2, ("(all)", "crashes"): 1, ("fail", "calls"): 1, ("fail", "raised"): 1}
+
+
 @pytest.mark.parametrize("route", ["c", "python"])
 def test_a_deadline_names_the_method_that_hangs(site, pool):
     for seconds in limits(1):
@@ -98,8 +123,11 @@ def test_a_sigkill_from_outside_points_to_a_lack_of_memory(site, pool):
 
 
 @pytest.mark.parametrize("route", ["c", "python"])
-def test_ping_shows_the_method_of_a_running_call(site, pool):
+@pytest.mark.parametrize("is_all", [False, True], ids=["alone", "all"])
+def test_ping_shows_the_method_of_a_running_call(site, pool, is_all):
     code = f"import zhit\nwith zhit.Pool(address={pool.address!r}, timeout=None).open() as library: library.create().hang()"
+    if is_all:
+        code = f"import zhit\nzhit.Hit({pool.address!r}).ask({all_of({'method': 'create'}, {'method': 'hang', 'of': 0})!r})"
     site.start(sys.executable, "-c", code)
     hits = ("zhit", "ping", "--hits", "--pool", "default")
     eventually("the table has the method", lambda: "  Doc.hang: " in site.run(*hits, code=None))

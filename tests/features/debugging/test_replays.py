@@ -8,7 +8,7 @@ import pytest
 import zhit
 from support import eventually, raises
 
-from .documents import report_of, servers, without_core_files
+from .documents import all_of, report_of, servers, without_core_files
 
 pytestmark = pytest.mark.needs("cc")
 
@@ -71,6 +71,27 @@ def test_a_replay_repeats_a_crash_in_the_middle_of_an_upload(site, address, pool
     report = report_of_page(site, address, b"!" + bytes(3 * MIB))  # The server crashes while the page still sends.
     assert replay(site, pool, report, 6) == ["create: ok", "load: no reply"]
     assert replay(site, "repaired", report, 0) == ["create: ok", "load: ok"]
+
+
+@pytest.mark.parametrize("pool", ["c", "python"])
+def test_a_replay_repeats_a_crash_in_the_middle_of_all(site, address, pool):
+    with zhit.Hit(address) as hit, raises(zhit.Lost) as caught:
+        hit.ask(all_of({"method": "create"}, {"method": "merge", "of": 0, "args": [call(hit, "create")]}))
+    report = report_of(site, caught[0])
+    assert replay(site, pool, report, 6) == ["create: ok", "all(create, merge): no reply"]
+    assert replay(site, "repaired", report, 0) == ["create: ok", "all(create, merge): ok"]
+
+
+@pytest.mark.parametrize("pool", ["small"])
+def test_all_is_recorded_for_an_exception_and_replays_with_other_handles(site, address):
+    with zhit.Hit(address) as hit:
+        hit.ask(all_of({"method": "create"}, {"method": "fail", "args": ["why"]}))
+    with zhit.Hit(address, label="/die") as hit, raises(zhit.Lost):
+        call(hit, "die")
+    eventually("the next record is written", lambda: b"die" in labels_in(site.folder / "small"))
+    (record,) = [path for path in (site.folder / "small").iterdir() if b"label=/die" not in path.read_bytes()]
+    site.run("zhit", "client", "--pool", "repaired", "--wait", "60s", "--replay", record)
+    assert "request 1, all(create, fail): raised Broken\n" in site.log("run")
 
 
 @pytest.mark.parametrize("pool", ["c"])

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 from support import PATIENCE, ROOT, Site, eventually
 
+from ..debugging.documents import all_of
 from .native import WAIT, call, install, ping, program, reload
 
 pytestmark = pytest.mark.needs("cc")
@@ -33,7 +34,7 @@ def connect(address: str) -> socket.socket:
 
 
 def send(connection: socket.socket, request: object) -> None:
-    line = json.dumps(request).encode() + b"\n"
+    line = request if isinstance(request, bytes) else json.dumps(request).encode() + b"\n"
     connection.sendall(struct.pack(">cI", b"E", len(line)) + line)
 
 
@@ -105,9 +106,11 @@ def shop(request: pytest.FixtureRequest) -> Iterator[Shop]:
     ],
     ids=["raises", "unknown", "unreadable"],
 )
-def test_an_error_fails_the_hit_despite_earlier_methods_and_a_later_close(shop, request_, error):
+@pytest.mark.parametrize("is_all", [False, True], ids=["one by one", "all"])
+def test_an_error_fails_the_hit_despite_earlier_methods_and_a_later_close(shop, request_, error, is_all):
     shop.begin_trial()
-    shop.hit(OPEN, RETURNS, request_, CLOSE)
+    calls = OPEN, *[RETURNS] * 4, request_
+    shop.hit(*([all_of(*calls)] if is_all else [*calls, CLOSE]))
     text = eventually("ping reports the failure", lambda: (text := ping(shop.site)) and "failed 1 Hit" in text and text)
     assert f"the last error was {error}" in " ".join(text.split())
 
@@ -119,6 +122,17 @@ def test_a_hit_without_a_method_is_skipped_and_a_method_after_an_error_passes(sh
     assert "on trial" in text
     assert "failed" not in text
     shop.hit(OPEN, RAISES, RETURNS, CLOSE)
+    shop.passes()
+
+
+@pytest.mark.parametrize("calls", [[RETURNS], [*[RETURNS] * 5, RAISES]], ids=["one method", "five before an error"])
+def test_all_is_skipped_without_a_method_and_passes_like_its_calls(shop, calls):
+    shop.begin_trial()
+    shop.hit(all_of(OPEN))
+    text = ping(shop.site)
+    assert "on trial" in text
+    assert "failed" not in text
+    shop.hit(all_of(OPEN, *calls))
     shop.passes()
 
 

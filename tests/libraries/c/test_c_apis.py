@@ -125,6 +125,15 @@ def test_a_last_call_fails_if_its_close_does(raw):
     assert raw.file.read(len(failure)) == failure
 
 
+def test_the_final_reply_of_all_has_the_error_of_a_destructor(raw):
+    calls = b'{"method":"flushing"}\n', b'{"method":"missing"}\n'
+    reply = raw.ask(b'{"do":"all","buffers":[%d,%d]}\n' % tuple(map(len, calls)) + b"".join(calls))
+    _, first, _, second, final = map(json.loads, reply.splitlines())
+    assert first["value"]["class"] == "native:Flushing"
+    assert second["error"]["classes"] == ["builtins:AttributeError"]
+    assert final == {"error": {"classes": ["native:NoRoom"], "message": "no room", "traceback": ""}, "ran": 2}
+
+
 def test_a_close_function_that_fails_after_a_disconnect_is_logged(address, pool, log):
     with contextlib.closing(Page(address)) as raw:
         send(raw, method="open", args=["full"])

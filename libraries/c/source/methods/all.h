@@ -59,6 +59,7 @@ static inline int zhitm_run_step_(zhit_call *all, zhitm_step_ *steps, long proce
         _Exit(0); /* a child that the method has forked must not run the remaining calls */
     }
     zhitm_end_call_(&call);
+    zhit_end_step_(call.hit);
     zhitm_note_step_(&call);
     zhitm_clear_call_(call.page);
     return !call.error_module && zhit_may_write_(call.hit);
@@ -81,10 +82,15 @@ static inline void zhitm_run_all_(zhit_call *all) {
 /** Closes even if no call could run, unless the request is in another format. */
 static inline void zhitm_do_all_(zhit_call *all) {
     all->is_all = 1;
+    zhit_name_all_(all->hit, all->page->service->methods.count);
     if (!all->error_module && zhitm_read_end_(all)) {
         zhitm_run_all_(all);
     }
+    zhit_name_closing_(all->hit);
     if (!all->is_unreadable) {
         zhitm_do_close_(all);
+    }
+    if (all->error_module) {
+        zhit_blame_no_step_(all->hit);
     }
 }

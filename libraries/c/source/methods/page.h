@@ -219,7 +219,10 @@ static inline void zhitm_do_request_(zhit_call *call) {
 /** Writes the reply, and lets go of what only the reply has needed. */
 static inline void zhitm_end_call_(zhit_call *call) {
     zhitm_page_ *page = call->page;
-    zhit_name_other_request_(call->hit);
+    if (!call->steps ||
+        call->error_module) { /* in frames, the next method of `all` would count as a name for the logs */
+        zhit_name_other_request_(call->hit);
+    }
     zhit_no_parents(call);
     zhitm_reply_(call);
     if (call->memory || call->new_generator) {

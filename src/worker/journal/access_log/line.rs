@@ -58,6 +58,8 @@ pub(in crate::worker) struct Request {
     /// The method and the error that it raised, if the server named them.
     pub(in crate::worker) method: String,
     pub(in crate::worker) raised: String,
+    /// If the request is `all`, how many of its methods have returned.
+    pub(in crate::worker) returned: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -111,6 +113,8 @@ pub(super) struct Line<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     method: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    returned: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     bytes_in: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes_out: Option<u64>,
@@ -150,6 +154,7 @@ impl<'a> Line<'a> {
             server_since: "",
             seq: None,
             method: "",
+            returned: None,
             bytes_in: None,
             bytes_out: None,
             wait_ms: None,
@@ -195,6 +200,7 @@ impl<'a> Line<'a> {
                     work_ms: Some(millis(request.took)),
                     status: Some(Shown(request.status.map_or(Ending::Lost, Ending::Status))),
                     method: &request.method,
+                    returned: request.returned,
                     raised: &request.raised,
                     note: &request.note,
                     stderr: &request.stderr,

@@ -20,6 +20,7 @@ use super::claim::Claim;
 use super::loan::Answered;
 use crate::os::clock;
 use crate::sockets::Stream;
+use crate::worker::process::calls::framed::FramedCalls;
 use crate::worker::process::calls::{self, CALLS_KEPT, Call, CallKind};
 use crate::worker::server::shared::socket::REFUSAL_BYTES;
 
@@ -57,8 +58,8 @@ pub(crate) struct SocketLine {
     received: ReceivedSoFar,
     /// The number of replies completed on this line or during its loan.
     replies: u64,
-    /// The last request for which the server sent a method name in a frame, and that method call.
-    named: (u64, Call),
+    /// The last request for which the server sent a method name in a frame, and what its frames said.
+    named: (u64, FramedCalls),
     /// When to ask again how the server ended.
     inquiry: Option<Retry>,
     /// Set when the line moves to another server, and cleared once the slot has recorded the move.
@@ -100,11 +101,11 @@ impl SocketLine {
         match frame {
             Frame::Method(name) => {
                 if self.named.0 != self.replies + 1 {
-                    self.named = (self.replies + 1, Call::default());
+                    self.named = (self.replies + 1, FramedCalls::default());
                 }
                 self.named.1.on_named(calls::name(name));
             }
-            Frame::Raised(name) => self.named.1.raised = calls::name(name),
+            Frame::Raised(name) => self.named.1.on_raised(calls::name(name)),
             Frame::Body { last: true, .. } | Frame::Failed { .. } => {
                 self.replies += 1;
                 self.claim.on_reply_ended();
@@ -117,7 +118,7 @@ impl SocketLine {
     /// The method call of this request, as reported by the server in frames or in the shared memory.
     pub(crate) fn call(&self, request: u64) -> Call {
         if self.named.0 == request {
-            return self.named.1.clone();
+            return self.named.1.call(request <= self.replies);
         }
         self.claim
             .calls()
@@ -293,7 +294,7 @@ impl Line for SocketLine {
 
     fn method(&self) -> String {
         if self.named.0 > self.replies {
-            return self.named.1.method.clone();
+            return self.named.1.running().to_owned();
         }
         self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
     }
