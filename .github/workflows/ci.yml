@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: ${{ matrix.stage == 'release-tests' && 240 || 90 }}
     container:
       # .ci/install uses Debian's package names. The release is pinned, because each new clippy adds lints, and warnings are errors here.
-      image: rust:1.95-bookworm
+      image: rust:1.95.0-bookworm
       # Tests that switch users or create namespaces need root and its capabilities. --init reaps orphaned processes.
       options: --privileged --init
     steps:

@@ -18,8 +18,8 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    # The keys in .ci/passed include the compiler's version, so this must be the Rust that ran .ci/release.
-    container: rust:1.95-bookworm
+    # The keys in .ci/passed include the compiler's version, so this must be the very Rust that ran .ci/release, patch release included.
+    container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -35,7 +35,7 @@ jobs:
       - run: .ci/install --no-release
       - run: apt-get update && apt-get install -y binutils-aarch64-linux-gnu && rustup target add aarch64-unknown-linux-gnu
       - run: ZHIT_REPOSITORY=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY packaging/release && mv target/package/[0-9]* dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist
@@ -50,13 +50,13 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.95.0-bookworm
       options: --init # Reaps orphaned processes.
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
@@ -76,7 +76,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
@@ -95,7 +95,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: all
@@ -113,7 +113,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
       - uses: NuGet/login@v1
@@ -135,7 +135,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
       - uses: actions/setup-node@v5
