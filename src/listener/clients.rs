@@ -20,7 +20,7 @@ use super::guest::Guest;
 use super::newcomer::Newcomer;
 use super::passed::PassedHit;
 use super::shared::Shared;
-use super::table::{Id, Table};
+use super::table::{Id, Readiness, Table};
 use crate::net::KeyPair;
 use crate::os::clock;
 use crate::term::exit::Failure;
@@ -256,10 +256,10 @@ impl<'a> Clients<'a> {
 
     /// Handles the events of connections.
     pub(super) fn on_events(&mut self) -> Result<(), Failure> {
-        for (id, events) in self.table.wait(Some(Duration::ZERO))?.0 {
-            if events.intersects(EventFlags::HUP | EventFlags::ERR) {
+        for Readiness { id, flags, .. } in self.table.wait(Some(Duration::ZERO))?.0 {
+            if flags.intersects(EventFlags::HUP | EventFlags::ERR) {
                 // The kernel reports an error if a client closes a connection with unread bytes.
-                let has_unread = events.contains(EventFlags::ERR);
+                let has_unread = flags.contains(EventFlags::ERR);
                 self.table.note_hangup(id);
                 self.change(id, |client, now, shared| client.on_hangup(now, has_unread, shared));
             } else {

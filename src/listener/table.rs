@@ -30,6 +30,18 @@ pub(super) struct Id(pub(super) u64);
 /// The id of events that merely interrupt a wait.
 const WAKER: Id = Id(0);
 
+/// This bit of epoll's data marks a client's second descriptor. Ids never grow that large.
+const SECOND: u64 = 1 << 63;
+
+/// What epoll reports about one descriptor of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Readiness {
+    pub(super) id: Id,
+    /// The index in [`Watched::descriptors`].
+    pub(super) descriptor: usize,
+    pub(super) flags: EventFlags,
+}
+
 /// A descriptor, and the events that should trigger a turn. Unless the events are `None`, epoll also reports hang-ups
 /// and errors.
 pub(super) type Descriptor<'a> = Option<(BorrowedFd<'a>, Option<EventFlags>)>;
@@ -129,8 +141,9 @@ impl<T: Watched> Table<T> {
                 *events = None;
             }
         }
-        for (descriptor, in_epoll) in descriptors.into_iter().zip(&mut entry.in_epoll) {
-            if let Err(errno) = update(&self.epoll, id, descriptor, in_epoll) {
+        let data = [id.0, id.0 | SECOND].map(EventData::new_u64);
+        for ((descriptor, in_epoll), data) in descriptors.into_iter().zip(&mut entry.in_epoll).zip(data) {
+            if let Err(errno) = update(&self.epoll, data, descriptor, in_epoll) {
                 let now = clock::now();
                 due = earliest(due, Some(now + UNWATCHED_TURN_EVERY));
                 if flood::may_log_line(now) {
@@ -175,8 +188,8 @@ impl<T: Watched> Table<T> {
         due.map(|(_, id)| *id).collect()
     }
 
-    /// Waits for events. Returns them with their clients, and whether the waker is readable.
-    pub(super) fn wait(&self, timeout: Option<Duration>) -> Result<(Vec<(Id, EventFlags)>, bool), String> {
+    /// Waits for events. Returns those of clients, and whether the waker is readable.
+    pub(super) fn wait(&self, timeout: Option<Duration>) -> Result<(Vec<Readiness>, bool), String> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS_MAX);
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         let wait = || {
@@ -187,8 +200,12 @@ impl<T: Watched> Table<T> {
             )
         };
         retry_on_intr(wait).map_err(cannot_watch)?;
-        let all = events.iter().map(|event| (Id(event.data.u64()), event.flags));
-        let of_clients: Vec<_> = all.filter(|(id, _)| *id != WAKER).collect();
+        let all = events.iter().map(|event| Readiness {
+            id: Id(event.data.u64() & !SECOND),
+            descriptor: usize::from(event.data.u64() & SECOND != 0),
+            flags: event.flags,
+        });
+        let of_clients: Vec<_> = all.filter(|event| event.id != WAKER).collect();
         let is_woken = of_clients.len() < events.len();
         Ok((of_clients, is_woken))
     }
@@ -204,14 +221,13 @@ impl<T> AsFd for Table<T> {
 /// Updates a descriptor's epoll entry if necessary.
 fn update(
     epoll: &OwnedFd,
-    id: Id,
+    data: EventData,
     descriptor: Descriptor<'_>,
     in_epoll: &mut Option<EpollEntry>,
 ) -> rustix::io::Result<()> {
     // If the descriptor was closed, the kernel has already removed its entry.
     in_epoll.take_if(|entry| descriptor.is_none_or(|(fd, _)| fd.as_raw_fd() != entry.fd));
     let Some((fd, wanted)) = descriptor else { return Ok(()) };
-    let data = EventData::new_u64(id.0);
     match (in_epoll.map(|entry| entry.events), wanted) {
         (before, wanted) if before == wanted => {}
         (None, Some(events)) => epoll::add(epoll, fd, data, events)?,

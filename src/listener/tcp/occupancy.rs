@@ -45,13 +45,30 @@ impl Occupancy {
         self.on_accepted() <= self.clients_max && self.keeps_connections()
     }
 
-    /// Notes that a client has closed its connection, or has become idle.
-    pub(super) fn on_left(&self) {
-        self.clients.fetch_sub(1, Ordering::SeqCst);
+    /// Notes that a client has closed its connection, or has become idle. Returns whether the listener may be waiting
+    /// for that, because it is full or closing.
+    pub(super) fn on_left(&self) -> bool {
+        self.clients.fetch_sub(1, Ordering::SeqCst) >= self.clients_max || !self.keeps_connections()
     }
 
     /// Notes that the listener exits or was replaced. From now on, [`clients`](Self::clients) misses no Hit.
     pub(super) fn on_closing(&self) {
         self.keeps.store(false, Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_departure_matters_only_to_a_full_or_closing_listener() {
+        let occupancy = Occupancy::new(3);
+        for _ in 0..3 {
+            occupancy.on_accepted();
+        }
+        assert_eq!([occupancy.on_left(), occupancy.on_left()], [true, false]);
+        occupancy.on_closing();
+        assert!(occupancy.on_left());
     }
 }

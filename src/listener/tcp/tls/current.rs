@@ -98,7 +98,7 @@ impl LoadedConfig {
     ///
     /// # Errors
     /// Why the client is refused.
-    pub(super) fn names_of(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
+    pub(super) fn names_of(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<Vec<String>, String> {
         // The handshake advertises the supported key types, and a client with any other type sends no certificate.
         let (own, others) = chain.split_first().ok_or_else(|| {
             format!(
@@ -113,7 +113,7 @@ impl LoadedConfig {
             }
             error => format!("cannot read your certificate: {error}"),
         })?;
-        let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
+        let checked = self.clients.verify_client_cert(own, others, now);
         let is_self_signed = certificate.issuer() == certificate.subject();
         checked.map_err(|error| match error {
             // By default, `openssl req -x509` marks a certificate as a CA's.
@@ -146,7 +146,7 @@ impl LoadedConfig {
             ),
             error => format!("your certificate is refused: {error}"),
         })?;
-        self.revoked.check(own, others)?;
+        self.revoked.check(own, others, now)?;
         Ok(certificate.valid_dns_names().map(str::to_owned).collect())
     }
 }

@@ -32,9 +32,14 @@ impl RevocationLists {
     ///
     /// # Errors
     /// Why the client is refused.
-    pub(super) fn check(&self, own: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), String> {
         for verifier in &self.0 {
-            match verifier.verify_client_cert(own, others, UnixTime::now()) {
+            match verifier.verify_client_cert(own, others, now) {
                 Err(Error::InvalidCertificate(CertificateError::Revoked)) => {
                     return Err("your certificate has been revoked: use a new one".to_owned());
                 }
