@@ -6,7 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-use zhit_core::frame::{HEAD_BYTES, OPTIONS};
+use zhit_core::frame::{FAILED, HEAD_BYTES, LAST, OPTIONS};
 
 /// A client that wants to keep its connection begins its first `H` frame with this line. It has the form of a label,
 /// which the client overrides on the next line.
@@ -15,7 +15,8 @@ const WISH: &[u8] = b"label=\tkeep\n";
 /// The header of the answer to the wish: `A`, with an IPv6 address and a port.
 const AGREEMENT: &[u8] = b"A\0\0\0\x12";
 
-/// An empty `Q`, with which the client ends its Hit.
+/// An empty `Q`, with which the client ends its Hit. After the agreement, it tells the client that its `Q` may precede
+/// the last reply.
 const QUIT: &[u8] = b"Q\0\0\0\0";
 
 /// The header of `A` with eight bytes. The client asks for another Hit with this frame, and gets the same frame back.
@@ -30,9 +31,9 @@ pub(super) enum Keeping {
     /// The connection closes with its Hit.
     Off,
     /// The client may end its Hit with `Q`.
-    On(FrameCursor),
-    /// The client has sent `Q`.
-    Quit(Interval),
+    On(Exchange),
+    /// The client has sent `Q`. The Hit ends once its requests are answered.
+    Quit(Exchange, Interval),
 }
 
 /// The meaning of some bytes from the client.
@@ -51,28 +52,36 @@ impl Keeping {
 
     /// The wish of a connection's first Hit holds for all later ones.
     pub(super) fn of_kept_connection() -> Self {
-        Self::On(FrameCursor::default())
+        Self::On(Exchange::default())
     }
 
     pub(super) const fn has_quit(&self) -> bool {
-        matches!(self, Self::Quit(_))
+        matches!(self, Self::Quit(..))
+    }
+
+    /// Whether the client has quit, and its Hit has nothing more to send.
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self, Self::Quit(exchange, _) if exchange.is_answered())
+    }
+
+    /// Whether the client has sent anything but a request for another Hit after its `Q`.
+    pub(super) fn must_close(&self) -> bool {
+        matches!(self, Self::Quit(_, interval) if interval.next() == Next::Close)
     }
 
     /// Looks at the client's next bytes.
     pub(super) fn on_input(&mut self, mut bytes: Bytes) -> Heard {
         let wish_ends_at = self.look_for_wish(&bytes);
         let start = wish_ends_at.unwrap_or(0);
-        let quit_at = match self {
-            Self::Undecided(_) | Self::Off => None,
-            Self::On(cursor) => cursor.find_quit(&bytes[start..]).map(|at| start + at),
-            Self::Quit(_) => Some(0),
-        };
-        if let Some(at) = quit_at {
-            let rest = bytes.split_off(at);
-            match self {
-                Self::Quit(interval) => interval.on_input(&rest),
-                _ => *self = Self::Quit(Interval(rest.into())),
+        match self {
+            Self::Undecided(_) | Self::Off => {}
+            Self::On(exchange) => {
+                if let Some(at) = exchange.requests.advance(&bytes[start..], Sender::Client) {
+                    let rest = bytes.split_off(start + at);
+                    *self = Self::Quit(std::mem::take(exchange), Interval(rest.into()));
+                }
             }
+            Self::Quit(_, interval) => interval.on_input(&bytes.split_off(0)),
         }
         Heard {
             of_hit: bytes,
@@ -80,10 +89,14 @@ impl Keeping {
         }
     }
 
-    /// Notes that the Hit has sent bytes to the client. A later agreement could land inside one of its frames.
-    pub(super) fn on_output(&mut self) {
-        if matches!(self, Self::Undecided(_)) {
-            *self = Self::Off;
+    /// Looks at the Hit's next bytes for the client.
+    pub(super) fn on_output(&mut self, bytes: &[u8]) {
+        match self {
+            // A later agreement could land inside one of the Hit's frames.
+            Self::Undecided(_) | Self::Off => *self = Self::Off,
+            Self::On(exchange) | Self::Quit(exchange, _) => {
+                exchange.replies.advance(bytes, Sender::Hit);
+            }
         }
     }
 
@@ -101,7 +114,9 @@ impl Keeping {
             *self = Self::Off;
             return None;
         }
-        *self = Self::On(FrameCursor::before_end_of_payload(length - WISH.len()));
+        let mut exchange = Exchange::default();
+        exchange.requests.payload_left = length - WISH.len();
+        *self = Self::On(exchange);
         Some(missing)
     }
 }
@@ -113,36 +128,50 @@ pub(super) fn agreement(arrived_at: SocketAddr) -> Bytes {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
     };
-    [AGREEMENT, &ip.octets(), &arrived_at.port().to_be_bytes()]
+    [AGREEMENT, &ip.octets(), &arrived_at.port().to_be_bytes(), QUIT]
         .concat()
         .into()
 }
 
-/// A position in the client's frames, which tells a `Q` frame from the same bytes in a payload.
+/// How far the frames of a Hit have come in each direction.
 #[derive(Debug, Default)]
-pub(super) struct FrameCursor {
+pub(super) struct Exchange {
+    requests: FrameCursor,
+    replies: FrameCursor,
+}
+
+impl Exchange {
+    const fn is_answered(&self) -> bool {
+        self.replies.ends >= self.requests.ends && self.replies.payload_left == 0
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sender {
+    Client,
+    Hit,
+}
+
+/// A position in one side's frames, which tells a frame's type from the same byte in a payload.
+#[derive(Debug, Default)]
+struct FrameCursor {
     head: [u8; HEAD_BYTES],
     head_filled: usize,
     payload_left: usize,
+    /// The number of headers that end a request or a reply.
+    ends: u64,
 }
 
 impl FrameCursor {
-    fn before_end_of_payload(payload_left: usize) -> Self {
-        Self {
-            payload_left,
-            ..Self::default()
-        }
-    }
-
-    /// Moves past `bytes`, or returns where in them a `Q` frame begins.
-    fn find_quit(&mut self, bytes: &[u8]) -> Option<usize> {
+    /// Moves past `bytes`, or returns where in them a client's `Q` frame begins.
+    fn advance(&mut self, bytes: &[u8], sender: Sender) -> Option<usize> {
         let mut at = 0;
         loop {
             let skipped = self.payload_left.min(bytes.len() - at);
             self.payload_left -= skipped;
             at += skipped;
             let byte = *bytes.get(at)?;
-            if self.head_filled == 0 && byte == QUIT[0] {
+            if self.head_filled == 0 && byte == QUIT[0] && sender == Sender::Client {
                 return Some(at);
             }
             self.head[self.head_filled] = byte;
@@ -150,6 +179,7 @@ impl FrameCursor {
             at += 1;
             if self.head_filled == 0 {
                 self.payload_left = payload_length(self.head);
+                self.ends += u64::from(matches!((self.head[0], sender), (LAST, _) | (FAILED, Sender::Hit)));
             }
         }
     }
@@ -206,7 +236,7 @@ mod tests {
             wishes += usize::from(heard.has_wished);
         }
         let next = match keeping {
-            Keeping::Quit(interval) => Some(interval.next()),
+            Keeping::Quit(_, interval) => Some(interval.next()),
             _ => None,
         };
         (of_hit, wishes, next)
@@ -244,8 +274,30 @@ mod tests {
     fn a_wish_that_ends_after_the_first_output_is_not_answered() {
         let mut keeping = Keeping::of_new_connection();
         keeping.on_input(WISHING[..9].into());
-        keeping.on_output();
+        keeping.on_output(b"X");
         assert_eq!(hear(keeping, &[&WISHING[9..], QUIT]).1, 0);
+    }
+
+    #[test]
+    fn an_early_quit_ends_the_hit_with_the_last_byte_of_its_last_reply() {
+        for end in [b"E\0\0\0\x04", b"F\0\0\0\x04"] {
+            let mut keeping = Keeping::of_kept_connection();
+            keeping.on_input(b"E\0\0\0\0"[..].into());
+            keeping.on_output(b"E\0\0\0\0");
+            keeping.on_input([b"E\0\0\0\0", QUIT].concat().into());
+            for byte in [&b"D\0\0\0\x05E\0\0\0\0"[..], end, b"code"].concat() {
+                assert!(!keeping.is_over());
+                keeping.on_output(&[byte]);
+            }
+            assert!(keeping.is_over());
+        }
+    }
+
+    #[test]
+    fn a_request_after_an_early_quit_closes_the_connection() {
+        let mut keeping = Keeping::of_kept_connection();
+        let heard = keeping.on_input([b"E\0\0\0\0", QUIT, b"E"].concat().into());
+        assert_eq!((heard.of_hit.len(), keeping.must_close()), (HEAD_BYTES, true));
     }
 
     #[test]
@@ -263,7 +315,7 @@ mod tests {
         let frame = agreement(([127, 0, 0, 2], 0x1b58).into());
         assert_eq!(
             frame,
-            &b"A\0\0\0\x12\0\0\0\0\0\0\0\0\0\0\xff\xff\x7f\0\0\x02\x1b\x58"[..]
+            &b"A\0\0\0\x12\0\0\0\0\0\0\0\0\0\0\xff\xff\x7f\0\0\x02\x1b\x58Q\0\0\0\0"[..]
         );
     }
 }

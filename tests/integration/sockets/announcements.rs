@@ -129,6 +129,7 @@ fn each_hit_of_a_kept_connection_decides_for_itself() {
     let mut caller = Caller::on(TcpStream::connect(&address).expect("a connection"));
     caller.send(b'H', "label=\tkeep\nlabel=\nannounce=1");
     caller.receive('A');
+    caller.receive('Q');
     assert!(caller.upload().ends_with("request 1"));
     for is_announced in [false, true] {
         caller.send(b'Q', "");

@@ -55,6 +55,7 @@ impl<S: Read + Write> Caller<S> {
         caller.send(b'H', WISH);
         let (kind, answer) = caller.receive().expect("an answer");
         assert_eq!(kind, b'A');
+        assert_eq!(caller.receive(), Some((b'Q', Vec::new())));
         (caller, answer)
     }
 
@@ -84,6 +85,10 @@ impl<S: Read + Write> Caller<S> {
 
     fn ask(&mut self, request: &[u8]) -> String {
         self.send(b'E', request);
+        self.reply()
+    }
+
+    fn reply(&mut self) -> String {
         let mut reply = Vec::new();
         loop {
             let (kind, payload) = self.receive().expect("a reply");
@@ -125,6 +130,49 @@ fn each_hit_on_a_kept_connection_starts_afresh_and_frees_its_slot() {
         assert!(caller.resume());
     }
     drop(caller);
+    site.stop();
+}
+
+#[test]
+fn a_quit_behind_the_last_request_frees_the_slot_with_the_whole_reply() {
+    let site = Site::new(host_with_one_slot(), &["--insecure"]);
+    let (mut caller, _) = Caller::wish(site.dial());
+    for size in [3, 20_000_000] {
+        caller.send(b'E', format!("b{size}").as_bytes());
+        caller.send(b'Q', b"");
+        assert_eq!(caller.reply().len(), size);
+        let mut other = Caller(site.dial());
+        assert!(other.ask(b"t").ends_with("request 1"), "the only slot is free");
+        drop(other);
+        assert!(caller.resume());
+    }
+    drop(caller);
+    site.stop();
+}
+
+#[test]
+fn options_without_a_request_end_a_session_on_a_kept_connection() {
+    let site = Site::new(host_with_one_slot(), &["--insecure"]);
+    let mut caller = Caller::idle(site.dial());
+    assert!(caller.resume());
+    caller.send(b'H', b"ttl=1h\n");
+    caller.send(b'E', b"t");
+    let (_, key) = std::iter::from_fn(|| caller.receive())
+        .find(|(kind, _)| *kind == b'K')
+        .expect("a key");
+    caller.reply();
+    caller.send(b'Q', b"");
+    assert!(caller.resume());
+    let options = [b"hit=", &key[..], b"\n"].concat();
+    let length = u32::try_from(options.len()).unwrap().to_be_bytes();
+    caller
+        .0
+        .write_all(&[&b"H"[..], &length, &options, b"Q\0\0\0\0"].concat())
+        .unwrap();
+    assert!(
+        Caller(site.dial()).ask(b"t").ends_with("request 1"),
+        "the only slot is free"
+    );
     site.stop();
 }
 
