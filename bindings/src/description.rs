@@ -99,6 +99,24 @@ pub struct Member {
     pub number: Option<i64>,
 }
 
+impl Enum {
+    /// Returns the member that the server names when it returns this one's number.
+    pub fn canonical<'a>(&'a self, member: &'a Member) -> &'a Member {
+        let first = self
+            .members
+            .iter()
+            .find(|other| other.number.is_some() && other.number == member.number);
+        first.unwrap_or(member)
+    }
+
+    /// Returns the members that are not aliases of earlier ones.
+    pub fn constants(&self) -> impl Iterator<Item = &Member> {
+        self.members
+            .iter()
+            .filter(|member| self.canonical(member).name == member.name)
+    }
+}
+
 impl Description {
     /// Reads the value of the key `types`.
     pub fn parse(types: &Value) -> Result<Self, String> {

@@ -6,6 +6,19 @@ pub(crate) const JAVA_KEYWORDS: &str = "_ abstract assert boolean break byte cas
     native new null package private protected public return short static strictfp super switch synchronized this \
     throw throws transient true try void volatile while yield";
 
+/// The JDK's types that generated Java mentions.
+pub(crate) const JAVA_TYPES: &str = "java.io.IOException java.io.InputStream java.io.OutputStream java.lang.Boolean \
+    java.lang.Double java.lang.Exception java.lang.Float java.lang.Integer java.lang.Long java.lang.Object \
+    java.lang.Override java.lang.Short java.lang.String java.lang.Void java.math.BigDecimal java.time.Duration \
+    java.time.Instant java.time.LocalDate java.time.LocalTime java.time.temporal.Temporal java.util.List java.util.Map \
+    java.util.Set java.util.UUID";
+
+/// Returns the names that no generated Java type may have.
+pub(crate) fn java_type_names() -> impl Iterator<Item = &'static str> {
+    let simple = JAVA_TYPES.split(' ').filter_map(|path| path.rsplit('.').next());
+    simple.chain(["Impl", "Zhit"])
+}
+
 /// A language to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
@@ -37,9 +50,9 @@ impl Options {
             ));
         }
         match language {
-            Language::Java if name == "Zhit" => {
-                Err("cannot name the interface Zhit: the client has that name; use a name such as Shop".to_owned())
-            }
+            Language::Java if java_type_names().any(|used| used == name) => Err(format!(
+                "cannot name the interface {name}: the generated code uses that name; use a name such as Shop"
+            )),
             Language::Java => package.iter().chain(client).try_for_each(|one| check_package(one)),
             Language::TypeScript if package.is_some() => {
                 Err("cannot put TypeScript in a package: only Java has packages; omit the package".to_owned())
@@ -95,7 +108,7 @@ mod tests {
         for (result, part) in [
             (check(Java, None, "shop", None), "\"shop\""),
             (check(TypeScript, None, "My Shop", None), "\"My Shop\""),
-            (check(Java, None, "Zhit", None), "the client has that name"),
+            (check(Java, None, "Zhit", None), "uses that name"),
             (check(Java, Some("com.native"), "Shop", None), "\"native\""),
             (check(Java, None, "Shop", Some("a..b")), "\"a..b\""),
             (check(TypeScript, Some("shop"), "Shop", None), "only Java"),

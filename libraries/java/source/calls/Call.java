@@ -17,13 +17,16 @@ private final class Call {
     }
 
     <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
-        Objects.requireNonNull(type, "type");
+        return request(Objects.requireNonNull(type, "type"), method, args).value(type, method);
+    }
+
+    Reply request(Class<?> type, String method, Object[] args) throws IOException {
         encoder.key("method").quote(Objects.requireNonNull(method, "method"));
         asksForExit = mustAskForExit;
         if (asksForExit) {
             encoder.key("ask_exit").value(true, 0);
         }
-        return with(method, args).run(type).value(type, method);
+        return with(method, args).run(type);
     }
 
     Call with(String method, Object[] args) throws IOException {

@@ -8,6 +8,7 @@ private static final class Decoder {
     private final List<Bulk> buffers;
     private final List<Reference> references = new ArrayList<>(0);
     private Map<Object, Boolean> keeps = Map.of(); // For each `columns` marker: whether it is only ever converted to records.
+    private boolean keepsAll; // For a Codec, which converts every list.
 
     Decoder(Zhit hit, List<Bulk> buffers) {
         this.hit = hit;
@@ -35,7 +36,8 @@ private static final class Decoder {
 
     /** Marks the columns that `type` turns into records, at the top level or in a record's fields, so that no map is built for each row. */
     void keepColumns(Object json, Type type) {
-        if (buffers.isEmpty()) {
+        keepsAll = type == Columns.class;
+        if (buffers.isEmpty() || keepsAll) {
             return;
         }
         RecordType record = RecordType.of(Converter.rawClass(type));
@@ -106,7 +108,7 @@ private static final class Decoder {
                 return generator(content, Boolean.TRUE.equals(marker.get("batch")));
             case "columns":
                 var columns = new Columns(this, marker, depth);
-                return keeps.getOrDefault(marker, false) ? columns : new ArrayList<>(columns);
+                return keepsAll || keeps.getOrDefault(marker, false) ? columns : new ArrayList<>(columns);
             case "ndarray":
             case "npscalar":
                 Object array = type.equals("ndarray") ? array(content) : buffer(content);

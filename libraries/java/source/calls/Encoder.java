@@ -120,6 +120,8 @@ private static final class Encoder {
             marker("handle").line.append(((Handle) value).reference.numberFor(owner)).append('}');
         } else if (value instanceof Later) {
             marker("result").line.append(((Later) value).indexFor(owner)).append('}');
+        } else if (value instanceof Sendable) {
+            value(((Sendable) value).toZhit(), depth);
         } else if (value instanceof Enum) {
             text(((Enum<?>) value).name());
         } else if (RecordType.of(value.getClass()) != null) {

@@ -94,6 +94,18 @@ private static final class Reply extends OutputStream {
         }
     }
 
+    <T> T value(Codec<T> codec, String source) {
+        if (codec == Codec.ANY) {
+            return codec.convert(value(Object.class, source));
+        }
+        try {
+            return codec.result(value, source);
+        } catch (RuntimeException error) {
+            references.forEach(Reference::release);
+            throw error;
+        }
+    }
+
     boolean isDone() {
         return isSet("done");
     }

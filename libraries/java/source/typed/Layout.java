@@ -1,0 +1,105 @@
+/** For generated code: the converted fields of one record or tuple. */
+public static final class Fields {
+    private final Object[] values;
+
+    private Fields(int count) {
+        values = new Object[count];
+    }
+
+    /**
+     * Returns a field.
+     *
+     * @param <T> the type of its codec
+     * @param index its position
+     * @return its value
+     */
+    @SuppressWarnings("unchecked") // The generated constructor has the types of the codecs.
+    public <T> T get(int index) {
+        return (T) values[index];
+    }
+}
+
+/** The codec of a generated record. */
+private static final class Layout<T> extends Codec<T> {
+    private final String marker; // Null for a plain object.
+    private final Map<String, String> details;
+    private final Function<Fields, T> create;
+    private final List<String> names;
+    private final Supplier<List<Codec<?>>> supplier;
+    private volatile Codec<?>[] supplied;
+
+    Layout(String marker, String pythonClass, Function<Fields, T> create, List<String> names, Supplier<List<Codec<?>>> codecs) {
+        super(Columns.class, null, null);
+        this.marker = marker;
+        this.details = marker == null ? Map.of() : Map.of("class", pythonClass);
+        this.create = create;
+        this.names = names;
+        this.supplier = codecs;
+    }
+
+    @Override
+    T readOther(Object value) {
+        boolean isMarked = Converter.isMarker(value, "dataclass") || Converter.isMarker(value, "namedtuple");
+        if (!isMarked && !(value instanceof Map)) {
+            throw new ClassCastException("expected a record, got " + Converter.describe(value));
+        }
+        var map = (Map<?, ?>) (isMarked ? ((Value) value).content : value);
+        Codec<?>[] codecs = codecs();
+        var fields = new Fields(codecs.length);
+        for (int i = 0; i < codecs.length; i++) {
+            Object field = map.get(names.get(i));
+            if (field == null) {
+                checkPresence(i, map.keySet());
+            }
+            fields.values[i] = codecs[i].readPart(field, names.get(i));
+        }
+        return create.apply(fields);
+    }
+
+    /** Reads columns without building a map for each row. */
+    @Override
+    List<T> readAll(Object value) {
+        if (!(value instanceof Columns) || !((Columns) value).byName.keySet().containsAll(names)) {
+            return super.readAll(value);
+        }
+        var columns = (Columns) value;
+        Column[] sources = names.stream().map(columns.byName::get).toArray(Column[]::new);
+        Codec<?>[] codecs = codecs();
+        var fields = new Fields(codecs.length);
+        List<T> records = new ArrayList<>(columns.rows);
+        try {
+            for (int row = 0; row < columns.rows; row++) {
+                for (int i = 0; i < sources.length; i++) {
+                    fields.values[i] = codecs[i].readPart(sources[i].get(row), sources[i].name);
+                }
+                records.add(create.apply(fields));
+            }
+        } catch (ClassCastException error) {
+            throw Converter.inItem(records.size(), error);
+        }
+        return records;
+    }
+
+    Object pack(Object[] values) {
+        Codec<?>[] codecs = codecs();
+        Map<String, Object> fields = new LinkedHashMap<>();
+        for (int i = 0; i < codecs.length; i++) {
+            fields.put(names.get(i), codecs[i].send(values[i]));
+        }
+        return marker == null ? fields : new Value(marker, fields, details);
+    }
+
+    /** A field of the type `T?` may be missing, unless an unknown field suggests that it has been renamed. */
+    private void checkPresence(int index, Set<?> present) {
+        if (!present.contains(names.get(index)) && (codecs()[index].nulls != Codec.Nulls.DECLARED || !names.containsAll(present))) {
+            throw new ClassCastException("it has no field " + names.get(index));
+        }
+    }
+
+    private Codec<?>[] codecs() {
+        if (supplied == null) {
+            supplied = supplier.get().toArray(new Codec<?>[0]);
+        }
+        return supplied;
+    }
+}
