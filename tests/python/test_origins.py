@@ -180,6 +180,25 @@ def test_servers_never_run_a_script_that_works_outside_a_guard(site: Site, use: 
 
 
 @both
+def test_the_arguments_of_setup_are_copied_too_if_a_guarded_script_works_outside_its_guard(site: Site) -> None:
+    script = """
+import zhit
+class Rate:
+    percent = 19
+class Tax:
+    @classmethod
+    def setup(cls, rates, of): cls.percents = [of(rate) for rate in rates]
+    def show(self): return self.percents
+rates = [Rate()]
+pool = zhit.Pool(Tax, setup_args=(rates, lambda rate: rate.percent + Rate.percent))
+rates += [Rate()]
+print(pool.call(Tax.show))
+if __name__ == "__main__": pass
+"""
+    equal(run(site, "tax.py", script), ["[38]"])
+
+
+@both
 @pytest.mark.parametrize(
     ("setting", "use"),
     [

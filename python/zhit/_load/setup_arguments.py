@@ -25,14 +25,18 @@ def checked(setup_args: object) -> tuple[Any, ...]:
     return tuple(setup_args)
 
 
-def pack(arguments: tuple[Any, ...], sender: Sender) -> str:
-    return Snapshot(arguments, sender).text()
-
-
 class Snapshot:
     """The arguments as they were when the pool was created. It holds no descriptor, because a daemon closes those before its first Hit."""
 
     def __init__(self, arguments: tuple[Any, ...], sender: Sender) -> None:
+        self._take(arguments, sender)
+
+    def renew(self, sender: Sender) -> None:
+        """Replaces the names of the script's definitions with copies, once it is clear that the servers will not run the script."""
+        if any(b"main__" in part for part in self._parts):
+            self._take(unpack(collect(self._parts), load=pickles.load)["value"], sender)
+
+    def _take(self, arguments: tuple[Any, ...], sender: Sender) -> None:
         packed: Packed = pickles.pack_result({}, arguments, lambda _: None, may_pickle=True, sender=sender)
         self._parts = [packed] if isinstance(packed, bytes) else list(map(bytes, packed))  # This copies only what can still change.
         self.is_large = sum(map(len, self._parts)) > PLAN_BYTES

@@ -58,6 +58,11 @@ class Sender:
         self._stamps: dict[tuple[int, str], tuple[object, str]] = {}
         self._lock, self._pid = threading.RLock(), os.getpid()
 
+    def forget_script(self) -> None:
+        """Call this if the servers will not run the script. Earlier copies refer to its definitions by name."""
+        self.is_in_script = self.is_name_in_script = lambda _: False
+        self._copies.clear()
+
     def reduce(self, item: Any) -> Any:
         """Returns the reduce tuple for a class or function, or `NotImplemented` if it can be pickled by name."""
         if self.keys and KEYS.get(item) in self.keys:
