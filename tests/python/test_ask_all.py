@@ -68,17 +68,6 @@ def test_a_named_pool_may_answer_with_more_digits_than_python_parses(site):
     equal(user("[value == 10**5000 for value in pool.ask_all('ask', '10**5000').results.values()]"), [True])
 
 
-def test_a_binary_without_the_flag_for_calls_still_asks(site):
-    old = site.write(
-        "old", '#!/bin/sh\ncase "$*" in *--encoded-call*) echo "unexpected --encoded-call" >&2; exit 2; esac\nexec zhit "$@"\n'
-    )
-    old.chmod(0o755)
-    user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
-    site.worker("--pool", "probes", *SERVER)
-    user(f"setattr(sys.modules['zhit._caller.broadcasts'], 'program', lambda: {str(old)!r})")
-    equal(user("list(pool.ask_all('ask', '7').results.values())"), [7])
-
-
 def test_a_reply_that_is_not_utf8_fails_its_worker_and_keeps_the_earlier_answers(site):
     user = User(site, "'probe:Probe', address='unused.sock', pool='probes'")
     site.worker("--pool", "probes", "--on-broadcast", r"printf '7 YQ==\n\374\n'", "--", "cat")

@@ -27,7 +27,7 @@ class Handles:
         self._cls = cls
         self._objects: dict[int, Any] = {}
         self._is_kept: dict[type, bool] = {}
-        self._descriptions: dict[type, tuple[list[str], list[str]]] = {}  # The special methods of each class.
+        self._descriptions: dict[type, list[str]] = {}  # The special methods of each class.
         self.last = INSTANCE  # The highest number assigned so far.
         self.instance: Any = None  # Stored only here: a second reference in the session would slow the cycle search after every Hit.
         self.is_trusted = False  # Whether the caller uses pickle.
@@ -94,18 +94,14 @@ class Handles:
             )
 
     def describe(self, value: object) -> Marker:
-        """Returns what the caller needs to know about an object. Without pickle, the caller can only test the object's truth value.
-
-        Callers from 0.4.0 forward each method in `special`. Later ones either forward or reject each method in `defines`."""
-        if (known := self._descriptions.get(kind := type(value))) is None:
+        """Returns what the caller needs to know about an object. Without pickle, the caller can only test the object's truth value."""
+        if (defined := self._descriptions.get(kind := type(value))) is None:
             defined = operations.defined_by(kind)
-            known = classes.special_methods(kind) if defined else [], defined
             if value is not self.instance:  # Every cached object slows down the cycle search at the end of the Hit.
-                self._descriptions[kind] = known
-        special, defined = known
+                self._descriptions[kind] = defined
         if self.is_trusted:
-            return {"id": id(value), "special": special, "defines": defined} if special else {"id": id(value), "defines": defined}
-        description: Marker = {"special": ["__bool__"]} if "__bool__" in special or "__len__" in special else {}
+            return {"id": id(value), "defines": defined}
+        description: Marker = {"special": ["__bool__"]} if defined and classes.may_be_false(kind) else {}
         if defined:
             description["defines"] = defined
         if self.keeps(value):  # An untrusted caller must not learn a memory address.

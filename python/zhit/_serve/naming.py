@@ -182,11 +182,11 @@ def of_this_hit() -> Namer:
         return _InFrames()
     (memory, offset), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
     slot_at = offset + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
-    return _InMemory(memory, slot_at) if offset and slot_at < len(memory) else Namer()
+    return _InMemory(memory, slot_at) if slot_at < len(memory) else Namer()
 
 
 @functools.cache
 def _mapped(file: int) -> tuple[mmap.mmap, int]:
-    """Returns the shared memory and the offset of its call records. The offset is 0 if the worker is from release 0.4.0."""
+    """Returns the shared memory and the offset of its call records."""
     memory = mmap.mmap(file, 0)
     return memory, _WORD.unpack_from(memory, _OFFSET_AT)[0]

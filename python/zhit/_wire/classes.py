@@ -18,7 +18,6 @@ from zhit.client import _importing
 
 CLASSES_KEPT = 256  # The maximum number of classes whose method names are cached.
 NATIVE = "native:"  # The prefix of a C server's handle and error names.
-SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
 _CO_COROUTINE = 0x80  # Same value as `inspect.CO_COROUTINE`.
@@ -290,10 +289,8 @@ def signature_of(cls: type, name: str) -> Any:
     return signature.replace(parameters=parameters[has_self:])
 
 
-def special_methods(cls: type) -> list[str]:
-    """Returns the methods of SPECIAL that the class defines."""
-    named = {name for base in cls.__mro__[:-1] for name in base.__dict__.keys() & SPECIAL}
-    return [name for name in SPECIAL if name in named and _member(cls, name) not in (None, vars(object).get(name))]
+def may_be_false(cls: type) -> bool:
+    return _member(cls, "__bool__") is not None or _member(cls, "__len__") is not None
 
 
 def is_context_manager(cls: type) -> bool:
