@@ -24,7 +24,7 @@ const TABLE: &str = "
     dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
     java::client        | client         | java               | tls progress cancel keep announce                             | javac openssl
     java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-raises unopened-refuses | javac german
-    node::client        | client         | node               | tls progress cancel announce                                  | node openssl
+    node::client        | client         | node               | tls progress cancel keep announce                             | node openssl
     node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-raises with-only drop      | node german
     php::client         | client         | php                | tls announce                                                  | php php-openssl openssl
     php::calls          | calls-client   | php-calls          | list drop                                                     | php german

@@ -15,15 +15,16 @@ fs.copyFileSync("ca.pem", files.ca);
 const wrongName = { code: "ERR_TLS_CERT_ALTNAME_INVALID" };
 let now = 0;
 performance.now = () => now;
-let newestSocket;
+const sockets = [];
+let hits = 0;
 const { connect } = tls;
-tls.connect = (...all) => (newestSocket = connect(...all));
+tls.connect = (...all) => sockets[sockets.push(connect(...all)) - 1];
 
 function resumes(where = address, options = files) {
-  return Hit.with(where, options, async (hit) => {
-    const socket = newestSocket;
+  const index = hits++;
+  return Hit.with(where, { ...options, keepConnection: false }, async (hit) => {
     assert.equal(String(await hit.ask("x")), "x");
-    return socket.isSessionReused();
+    return sockets[index].isSessionReused();
   });
 }
 

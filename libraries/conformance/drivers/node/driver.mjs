@@ -52,7 +52,7 @@ let hit;
 const ask = async (request, options) => `reply ${toHex(await hit.ask(fromHex(request), options))}`;
 
 const commands = {
-  abilities: () => "abilities tls progress cancel trickle announce",
+  abilities: () => "abilities tls progress cancel trickle keep announce",
   open(addresses, ...words) {
     hit = new Hit(String(fromHex(addresses)), Object.fromEntries(words.map(option)));
     return "ok";
