@@ -52,3 +52,12 @@ def test_large_values_are_copied_only_once(site):
 
 def test_later_sends_one_request_and_tells_which_calls_ran(site):
     assert site.run("node", Path(__file__).with_name("blocks.mjs")) == "passed\n"
+
+
+@pytest.mark.needs("cc")
+def test_a_resumed_session_has_its_instance_and_handles(site):
+    class_worker(site, "shop:Shop", "--pool", "shop")
+    class_worker(site, "transactions:Orders", "--pool", "orders", "--processes", "1", "--slots", "1")
+    site.worker("--pool", "native", "--server", "--", C_METHODS)
+    addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("shop", "orders", "native")]
+    assert site.run("node", Path(__file__).with_name("resuming.mjs"), *addresses) == "passed\n"
