@@ -12,6 +12,8 @@ let answer;
 let requests = [];
 const mock = net.createServer((socket) => {
   socket.on("data", (bytes) => {
+    if (bytes.toString("latin1", 0, 1) === "H") bytes = bytes.subarray(5 + bytes.readUInt32BE(1));
+    if (bytes.length === 0) return;
     requests.push(bytes.subarray(5).toString());
     socket.end(answer);
   });
@@ -53,6 +55,15 @@ const messages = [
 ];
 assert.deepEqual(requests, [line({ do: "all", buffers: messages.map(({ length }) => length) }) + messages.join("")]);
 assert.throws(() => made[0].call("put"), /block of later has ended/);
+
+// A span is the parent of every call, with and without later. A mere ID is not.
+const id = "0af7651916cd43dd8448eb211c80319c";
+for (const [trace, parent] of [[id], Array(2).fill(`00-${id}-b7ad6b7169203331-01`)]) {
+  await threeCalls(reply(values, { value: null, ran: 4 }), new Hit(address, { trace }));
+  answer = reply([], opened);
+  await (await Instance.open(new Hit(address, { trace }))).close();
+  assert.deepEqual(requests.map((request) => JSON.parse(request.split("\n")[0]).traceparent), [parent, parent]);
+}
 
 // A call fails, and so does the close.
 await assert.rejects(
