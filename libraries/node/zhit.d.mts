@@ -8,9 +8,13 @@
  * @property {string} [hit] Continues the Hit with this key.
  * @property {number | string} [wait] How long to wait for a slot. Then the request throws `Busy`.
  * @property {number | string} [timeout] How long a request may run. Then it throws `Failed`.
+ * @property {string} [trace] The trace's ID as 32 hex digits, for the access log and crash reports. Or a whole W3C
+ *   `traceparent`, which also becomes the parent of a Python class's spans.
  * @property {number} [deadline] How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
  * @property {string} [certificate] For tls://: a PEM file with this client's certificate chain and key.
  * @property {string} [ca] For tls://: a PEM file with the CAs that sign the certificates of listeners.
+ * @property {boolean} [keepConnection] Whether later Hits may reuse a TCP or TLS connection. By default, they do unless
+ *   a proxy is in between.
  */
 /**
  * @typedef {object} AskOptions
@@ -188,6 +192,7 @@ export class Value {
 export class Instance {
     /**
      * Creates the instance. If that fails, closes the Hit. A class that has `__exit__` but no `close` needs `with` instead.
+     * If the Hit resumes a session, pass no arguments: it gets the instance that the session already has.
      *
      * @param {Hit | string} hit A new Hit, or the addresses for one.
      * @param {readonly unknown[]} [args] The positional arguments of the class.
@@ -263,9 +268,16 @@ export class Instance {
      */
     signatures(): Promise<string[]>;
     /**
+     * Returns the handle that `save` has turned into this text, earlier in the same session.
+     *
+     * @param {string} text
+     * @returns {Handle}
+     */
+    restore(text: string): Handle;
+    /**
      * Waits for the method `close` of the class, if it has one, and closes the Hit. If a C server has returned a handle, it
-     * waits for the destructors, except in a session, and after a timeout, an abort or an error that ended the Hit. It
-     * never commits: see `with`.
+     * waits for the destructors, except after a timeout, an abort or an error that ended the Hit. It never commits: see
+     * `with`. With `ttl`, the instance and its handles stay open for the next web request.
      *
      * @returns {Promise<void>}
      * @throws {Raised | Failed | Lost}
@@ -275,7 +287,7 @@ export class Instance {
     [Symbol.asyncDispose](): Promise<void>;
     #private;
 }
-/** An object that stays in the server until you release it or close the instance. Only calls return handles. */
+/** An object that stays in the server until you release it or close the instance. Calls and `restore` return handles. */
 export class Handle {
     /** The Python class, as "module:Name", or the type of a C server, as "native:Name". */
     class: string;
@@ -291,6 +303,12 @@ export class Handle {
      * @throws {Raised | Failed | Lost}
      */
     call<T = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: CallOptions): Promise<T>;
+    /**
+     * Returns text that a later web request of this session can pass to `restore`. It does not reveal the session's key.
+     *
+     * @returns {string}
+     */
+    save(): string;
     /** Lets the server drop the object at the next call. */
     release(): void;
     /** Releases the handle at the end of a block with `using`. */
@@ -350,6 +368,11 @@ export type HitOptions = {
      */
     timeout?: string | number | undefined;
     /**
+     * The trace's ID as 32 hex digits, for the access log and crash reports. Or a whole W3C
+     * `traceparent`, which also becomes the parent of a Python class's spans.
+     */
+    trace?: string | undefined;
+    /**
      * How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
      */
     deadline?: number | undefined;
@@ -361,6 +384,11 @@ export type HitOptions = {
      * For tls://: a PEM file with the CAs that sign the certificates of listeners.
      */
     ca?: string | undefined;
+    /**
+     * Whether later Hits may reuse a TCP or TLS connection. By default, they do unless
+     * a proxy is in between.
+     */
+    keepConnection?: boolean | undefined;
 };
 export type AskOptions = {
     /**

@@ -20,7 +20,8 @@ assert.equal(await options(null), "");
 for (const name of ["pool", "ttl", "hit", "wait", "timeout"])
   await assert.rejects(options({ [name]: "1s\nttl=1h" }), /line break/);
 const trace = "0af7651916cd43dd8448eb211c80319c";
-for (const form of [trace, `00-${trace}-b7ad6b7169203331-01`]) assert.equal(await options({ trace: form }), `trace=${trace}`);
+for (const form of [trace, `00-${trace}-b7ad6b7169203331-01`])
+  assert.equal(await options({ trace: form }), `trace=${trace}`);
 for (const wrong of ["", trace.slice(1), `${trace}\nttl=1h`, `00-${trace}`, [trace]])
   await assert.rejects(options({ trace: wrong }), /32 hex digits/);
 await assert.rejects(options({ lable: "x" }), /the options are/);

@@ -62,7 +62,10 @@ for (const [trace, parent] of [[id], Array(2).fill(`00-${id}-b7ad6b7169203331-01
   await threeCalls(reply(values, { value: null, ran: 4 }), new Hit(address, { trace }));
   answer = reply([], opened);
   await (await Instance.open(new Hit(address, { trace }))).close();
-  assert.deepEqual(requests.map((request) => JSON.parse(request.split("\n")[0]).traceparent), [parent, parent]);
+  assert.deepEqual(
+    requests.map((request) => JSON.parse(request.split("\n")[0]).traceparent),
+    [parent, parent],
+  );
 }
 
 // A call fails, and so does the close.

@@ -78,9 +78,11 @@ assert.equal(await shop.call("show", [long]), `(('${long.replace("\n", "\\n")}',
 
 // Markers arrive as a Value, and go back unchanged. This Hit answers with the arguments of the request.
 let sent;
-const mirror = await Instance.open({
-  ask: async (request) => Buffer.from((sent = String(request.join())).replace('"args":', '"value":')),
-});
+const answering = (reply) =>
+  Object.assign(new Hit("absent.sock"), { ask: async (request) => Buffer.from(reply(request)) });
+const mirror = await Instance.open(
+  answering((request) => (sent = String(request.join())).replace('"args":', '"value":')),
+);
 for (const [value, json] of [
   [new Value("uuid", "12345678-1234-5678-1234-567812345678"), '"v":"12345678-1234-5678-1234-567812345678"'],
   [
@@ -93,9 +95,9 @@ for (const [value, json] of [
 }
 
 // After open, an ndarray is a Value. After connect, it is a typed array if one fits.
-const echoing = {
-  ask: async (request) => Buffer.from(request.join().toString("latin1").replace('"args":', '"value":'), "latin1"),
-};
+const echoing = answering((request) =>
+  Buffer.from(request.join().toString("latin1").replace('"args":', '"value":'), "latin1"),
+);
 const typed = await Instance.connect(echoing);
 const ndarray = (dtype, shape) => new Value("ndarray", Buffer.alloc(8), { dtype, shape });
 assert.deepEqual(await (await Instance.open(echoing)).call("echo", [new Float64Array(1)]), [ndarray("<f8", [1])]);

@@ -99,7 +99,10 @@ const cases = {
     await Instance.with(newHit(), [], {}, () => (now = 29_999));
     const alive = setInterval(() => {}, 1000);
     assert.equal(openSockets().length, 1);
-    await Promise.race([once(sockets[0], "close"), once(sockets[0], "end").then(() => assert.fail("the listener was first"))]);
+    await Promise.race([
+      once(sockets[0], "close"),
+      once(sockets[0], "end").then(() => assert.fail("the listener was first")),
+    ]);
     clearInterval(alive);
   },
 

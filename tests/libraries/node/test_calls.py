@@ -8,6 +8,43 @@ from common import C_METHODS, class_worker
 
 pytestmark = pytest.mark.needs("node")
 
+# Keeps its events in a file, so that they survive a crash.
+BANK = """
+import os, pathlib, time, zhit
+
+class Bank:
+    def __init__(self, name):
+        self._name = name
+
+    def __enter__(self):
+        pass
+
+    def __exit__(self, kind, *_):
+        if self._name == "writer":
+            self.note("rollback" if kind else "commit")
+
+    def note(self, text, suffix=""):
+        with open("events", "a") as file:
+            print(text + suffix, file=file)
+        return text
+
+    def take_events(self):
+        return pathlib.Path("events").rename("taken").read_text()
+
+    def rest(self):
+        pass
+
+    def fail(self):
+        raise KeyError("tea")
+
+    def work(self):
+        while not zhit.cancelled():
+            time.sleep(0.01)
+
+    def crash(self):
+        os.kill(os.getpid(), 9)
+"""
+
 
 def run(site, name):
     return site.run("node", Path(__file__).with_name(name), site.listener("--wait", "30s"))
@@ -61,3 +98,12 @@ def test_a_resumed_session_has_its_instance_and_handles(site):
     site.worker("--pool", "native", "--server", "--", C_METHODS)
     addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("shop", "orders", "native")]
     assert site.run("node", Path(__file__).with_name("resuming.mjs"), *addresses) == "passed\n"
+
+
+@pytest.mark.needs("cc")
+def test_later_commits_only_if_every_call_returns(site):
+    site.write("bank.py", BANK)
+    class_worker(site, "bank:Bank", "--pool", "bank", "--processes", "1", "--slots", "1")
+    site.worker("--pool", "native", "--server", "--", C_METHODS)
+    addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("bank", "native")]
+    assert site.run("node", Path(__file__).with_name("later.mjs"), *addresses) == "passed\n"
