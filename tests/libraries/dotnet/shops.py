@@ -1,4 +1,4 @@
-"""Starts the servers of test_later.py and test_sessions.py. Both record in the file "log" what has run."""
+"""Starts the servers of test_later.py, and of the tests of sessions in .NET and PHP. Both record in the file "log" what has run."""
 
 import fixtures
 import pytest

@@ -6,6 +6,8 @@ import fixtures
 import pytest
 from common import C_METHODS, class_worker
 
+from ..dotnet import shops
+
 pytestmark = pytest.mark.needs("php")
 
 
@@ -40,3 +42,9 @@ def test_close_waits_for_destructors_and_throws_if_they_may_not_have_run(site):
 def test_a_large_result_is_in_memory_only_once(site):
     site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
     assert run(site, "large.php") == "60000000 true 70000000\n"
+
+
+@pytest.mark.parametrize("language", shops.LANGUAGES)
+def test_a_saved_handle_lasts_until_it_is_released_and_only_the_last_close_commits(site, language):
+    shops.serve(site, language)
+    assert run(site, "sessions.php").split() == (["committed"] if language == "python" else ["destroyed"] * 2)

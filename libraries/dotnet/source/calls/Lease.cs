@@ -15,7 +15,7 @@ internal sealed class Lease
 
     public long NumberIn(Zhit hit)
     {
-        if (hit != Hit)
+        if (hit != Hit && (hit._sessionKey == null || hit._sessionKey != Hit._sessionKey))
         {
             throw new ArgumentException("cannot send this handle: it belongs to another Hit");
         }

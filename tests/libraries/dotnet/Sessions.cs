@@ -1,0 +1,76 @@
+// The scenario of test_sessions.py: Sessions ADDRESS
+
+using System;
+
+internal static class Sessions
+{
+    internal interface ICart : IDisposable
+    {
+        double Put(int count, double price);
+    }
+
+    internal interface IShop
+    {
+        ICart Cart();
+        double Total(ICart cart);
+    }
+
+    private static void Main(string[] words)
+    {
+        var first = new Zhit(words[0], ttl: "10m");
+        var earlier = first.As<IShop>().Cart();
+        earlier.Put(1, 0.5);
+        var text = Zhit.As<Zhit.Handle>(earlier).Save();
+        first.Close();
+        Console.WriteLine(first.Key + " " + text);
+
+        using (var second = new Zhit(words[0], ttl: "10m", hit: first.Key))
+        {
+            var cart = second.Restore(text);
+            Console.WriteLine(cart.Name + " " + cart.Call("put", 1, 1.5) + " " + (cart.Save() == text));
+            Console.WriteLine(second.As<IShop>().Total(earlier) + " " + second.Call("total", earlier));
+        }
+
+        // Nothing listens at this address, so an attempt to send would throw an IOException.
+        foreach (var other in new[] { new Zhit("none"), new Zhit("none", ttl: "1m"), new Zhit("none", hit: first.Key + "0") })
+        {
+            Report(() => other.Restore(text));
+            Report(() => other.Call("total", earlier));
+        }
+
+        using (var last = new Zhit(words[0], "hit=" + first.Key))
+        {
+            Report(() => last.Restore(text.Substring(1)));
+            Report(() => last.Restore(text.Insert(33, "-")));
+            using (var cart = last.Restore<ICart>(text))
+            {
+                Console.WriteLine(cart.Put(2, 0.5) + " " + last.As<IShop>().Total(cart));
+            }
+
+            Report(() => last.Call("total", last.Restore(text)));
+            last.Close();
+        }
+
+        using (var plain = new Zhit(words[0]))
+        {
+            Report(() => plain.Call<Zhit.Handle>("cart").Save());
+        }
+    }
+
+    private static void Report(Action action)
+    {
+        try
+        {
+            action();
+            Console.WriteLine("returned");
+        }
+        catch (Zhit.Raised)
+        {
+            Console.WriteLine("raised");
+        }
+        catch (SystemException error)
+        {
+            Console.WriteLine(error.Message.Split(';', '\n')[0]);
+        }
+    }
+}

@@ -1,0 +1,34 @@
+"""A resumed session can use its handles. Sessions.cs contains the scenario."""
+
+import hashlib
+import re
+
+import fixtures
+import pytest
+from support import free_port
+
+from .shops import LANGUAGES, log, serve
+from .test_keeping import RUNTIMES
+
+pytestmark = pytest.mark.needs("dotnet")
+
+
+@pytest.mark.parametrize("runtime", RUNTIMES)
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_saved_handle_works_only_in_its_session(site, language, runtime):
+    serve(site, language)
+    address = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
+    first, *lines = site.run(*fixtures.dotnet("Sessions", runtime), address).splitlines()
+    key, text = first.split()
+    module = "shop" if language == "python" else "native"
+    assert re.fullmatch(rf"{hashlib.sha256(key.encode()).hexdigest()[:32]}\.\d+\.{module}:Cart", text)
+    assert lines == [
+        "Cart 2 True",
+        "2 2",
+        *["cannot restore the handle: it belongs to another Hit", "cannot send this handle: it belongs to another Hit"] * 3,
+        *["cannot restore the handle: the text is malformed"] * 2,
+        "3 3",
+        "raised",
+        "cannot save this handle: its object ends with this Hit",
+    ]
+    assert log(site)[0] == ("committed" if language == "python" else "destroyed")
