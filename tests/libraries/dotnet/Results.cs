@@ -19,7 +19,7 @@ internal static class Results
     {
         using (var hit = new Zhit(words[1]))
         {
-            var scenarios = new Action<Zhit>[] { Collections, Loops, Floats, Crossed };
+            var scenarios = new Action<Zhit>[] { Collections, Queues, Loops, Floats, Crossed };
             scenarios.Single(one => one.Method.Name == words[0])(hit);
         }
     }
@@ -38,6 +38,18 @@ internal static class Results
 
         var pair = hit.Call<Pair>("repeat", 5, 2);
         Console.WriteLine(pair.Left + pair.Right + pair.Remarks.Count);
+    }
+
+    private static void Queues(Zhit hit)
+    {
+        var line = new Line();
+        line.Waiting.Enqueue("ann");
+        foreach (var count in new[] { 1, HotRows })
+        {
+            Console.WriteLine(string.Join(" ", hit.Call<Line[]>("repeat", line, count).Last().Waiting));
+        }
+
+        Console.WriteLine(Fails<InvalidCastException>(() => hit.Call<Stack<int>>("repeat", 1, 2).Count).Message.Split(';').Last());
     }
 
     private static void Loops(Zhit hit)
@@ -103,6 +115,11 @@ internal static class Results
 
         public override string ToString() =>
             $"{Words[0]} [{string.Join(" ", Tags)}] {Counts.ContainsKey("CUPS")} [{string.Join(" ", Steps)}] {Sizes.Single()}";
+    }
+
+    internal sealed class Line
+    {
+        public Queue<string> Waiting { get; } = new Queue<string>(Enumerable.Repeat("first", 1));
     }
 
     internal sealed class Pair

@@ -48,6 +48,11 @@ def test_collections_without_a_setter_travel_in_both_directions(shared_site: Sit
     ]
 
 
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_a_queue_is_filled_and_other_collections_are_refused(shared_site: Site, address: str, runtime: str) -> None:
+    assert run(shared_site, runtime, "Queues", address) == ["first ann", "first ann", " declare it as an array or a List"]
+
+
 def test_a_second_loop_over_a_generator_throws(shared_site: Site, address: str) -> None:
     error = "cannot loop over this generator: it has ended; keep its items in a list, or call its method again"
     assert run(shared_site, "dotnet", "Loops", address) == ["6", error] * 2

@@ -23,7 +23,7 @@ private sealed class Target
         Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
         Concrete = Implement(type, typeof(Dictionary<,>));
         WrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
-        var collection = WrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        var collection = WrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>)) ?? Implement(type, typeof(Queue<>));
         if (collection != null)
         {
             ItemType = Arguments[0];
