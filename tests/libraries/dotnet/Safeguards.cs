@@ -55,7 +55,8 @@ internal static class Safeguards
     private static Task Main(string[] words) => words[0] switch
     {
         "retry" => Retry(words[1], words[2]),
-        "cancel" => Cancel(),
+        "cancel" => Cancel(Unzipping([1])),
+        "cancel-waiting" => Cancel(new byte[100_000]),
         "cancel-array" => CancelArray(),
         "commit" => Commit(words[1]),
         "destroy" => Destroy(words[1]),
@@ -96,13 +97,13 @@ internal static class Safeguards
     }
 
     // A listener ignores the frame C until the Hit has a slot, so the client must hang up instead.
-    private static async Task Cancel()
+    private static async Task Cancel(object argument)
     {
         using var listener = new TcpListener(IPAddress.Loopback, 0);
         using var cancel = new CancellationTokenSource();
         listener.Start();
         await using var hit = new Zhit("tcp://" + listener.LocalEndpoint);
-        var call = hit.CallAsync("digest", Unzipping([1]), cancel.Token);
+        var call = hit.CallAsync("digest", argument, cancel.Token);
         using var link = await listener.AcceptTcpClientAsync();
         using var input = new StreamReader(link.GetStream());
         while (!(await input.ReadLineAsync()).Contains("announce", StringComparison.Ordinal))
@@ -114,7 +115,7 @@ internal static class Safeguards
         await Expect<OperationCanceledException>(() => call);
     }
 
-    // The frame C cannot overtake a request that fills the socket.
+    // The frame C cannot overtake a request that fills the socket. This listener refuses `announce`, as that of 0.17.0 does.
     private static async Task CancelArray()
     {
         using var listener = new TcpListener(IPAddress.Loopback, 0);
@@ -123,6 +124,12 @@ internal static class Safeguards
         await using var hit = new Zhit("tcp://" + listener.LocalEndpoint);
         var request = new byte[32 << 20];
         var call = hit.AskAsync(request, cancel.Token);
+        using (var old = await listener.AcceptTcpClientAsync())
+        {
+            await old.GetStream().WriteAsync((byte[])[(byte)'X', 0, 0, 0, 20, 0, 0, 0, 2, .. new byte[16]]);
+            await old.GetStream().CopyToAsync(Stream.Null);
+        }
+
         using var link = await listener.AcceptTcpClientAsync();
         using var received = new MemoryStream();
         await link.GetStream().ReadExactlyAsync(new byte[100]);

@@ -68,6 +68,10 @@ def test_cancelling_an_upload_does_not_wait_for_a_slot(site):
     assert run(site, "cancel") == ["0 more bytes"]
 
 
+def test_a_large_first_request_that_is_cancelled_before_its_slot_is_never_sent(site):
+    assert run(site, "cancel-waiting") == ["0 more bytes"]
+
+
 def test_a_large_first_request_that_is_cancelled_never_becomes_complete(site):
     assert run(site, "cancel-array") == ["cut"]
 
