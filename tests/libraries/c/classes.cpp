@@ -236,6 +236,7 @@ static void bind_values(zhit::server &server) {
         out << std::string(70000, ' ') << in.tellg() << " " << out.tellp();
     };
     server.function("tell(body)", tell).function("count(body)", tell, zhit::counts_position);
+    server.function("probe(body)", tell, zhit::no_position);
 }
 
 static void bind_errors(zhit::server &server) {

@@ -9,7 +9,7 @@ from pathlib import Path
 import fixtures
 import pytest
 import zhit
-from support import eventually, raises
+from support import raises
 
 pytestmark = pytest.mark.needs("c++", "-fsanitize=address,undefined")
 
@@ -136,12 +136,11 @@ def test_a_generator_yields_the_items_before_one_that_is_not_utf8(page):
         next(items)
 
 
-def test_an_unknown_stream_position_warns_once(pool, log):
-    with pool.open() as page:
-        assert [page.count(bytes(80_000)).strip(), page.tell(bytes(80_000)).strip()] == [b"70000 70006", b"-1 -1"]
-    eventually("the server has warned", lambda: "zhit::counts_position" in log())
-    (warning,) = (line for line in log().splitlines() if "zhit: warning" in line)
-    assert "tell(stream body)" in warning
+def test_a_stream_has_a_position_only_if_its_binding_says_which(page):
+    assert [page.count(bytes(80_000)).strip(), page.probe(bytes(80_000)).strip()] == [b"70000 70006", b"-1 -1"]
+    with raises(zhit.Raised, "add zhit::counts_position") as caught:
+        page.tell(bytes(80_000))
+    assert caught[0].name == "NoPosition"
 
 
 def test_exceptions_keep_their_registered_names(page):

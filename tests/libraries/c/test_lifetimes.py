@@ -165,18 +165,23 @@ def test_a_reused_row_is_valid_until_the_next_step(raw):
     assert [ask(raw, method="number", object=ask(raw, do="next", object=held)["v"]) for _ in range(3)] == [0, 1, 2]
 
 
-def test_shared_objects_warn_about_changes_that_other_hits_could_see(pool, log):
+def test_a_shared_const_object_refuses_changes_that_other_hits_could_see(page):
+    config = page.defaults()
+    for change in (lambda: config.set_dpi(72), lambda: config.margin().set_top(3), config.margin().peek, lambda: page.dpi_of(config)):
+        with raises(zhit.Raised, "the server has returned it as const"):
+            change()
+    config.other().set_top(2)
+    assert (config.margin().top(), config.other().top(), page.read_dpi(config)) == (1, 2, 300)
+    page.editable().set_dpi(72)
+    config.margin().set_top(3)
+    assert (config.dpi(), page.defaults().margin().top()) == (72, 3)
+
+
+def test_a_constructor_warns_if_its_object_needs_a_shared_pointer(pool, log):
     with pool.open() as page:
-        config = page.defaults()
-        config.set_dpi(300)
-        config.other().set_top(2)
-        assert [(config.margin().peek(), page.dpi_of(config), page.read_dpi(config)) for _ in range(2)] == [(1, 300, 300)] * 2
-        page.editable().set_dpi(72)
-        config.margin().set_top(3)
-        assert (config.dpi(), page.defaults().margin().top()) == (72, 3)
         with raises(zhit.Raised, "needs a factory with std::make_shared"):
             page.node().share()
         page.adopt_node(page.node()).share()
         page.far_leaf()  # `around` runs this constructor on another thread.
-    assert warned(log, 4) == ["Config.set_dpi", "Margin.peek", "dpi_of", "node"]
+    assert warned(log, 1) == ["node"]
     assert "returns std::make_shared" in log()

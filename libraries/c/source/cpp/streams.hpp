@@ -38,10 +38,11 @@ struct sequential : std::streambuf {
             return before + (gptr() - eback()) + (pptr() - pbase());
         }
         if (!binding_of(call).facts->no_position) {
-            zhitm_warn_once_(
-                method, ZHITM_NO_POSITION_,
-                "asks a stream for its position with tellp or tellg, and gets -1; if it needs the position, add "
-                "zhit::counts_position; if it only tests whether it can seek, add zhit::no_position");
+            zhit_raise(
+                call, "NoPosition",
+                "cannot answer tellp or tellg in %s: a caller's stream cannot seek; if the method needs the "
+                "position, add zhit::counts_position; if it only tests whether it can seek, add zhit::no_position",
+                method->plain);
         }
         return -1;
     }

@@ -7,12 +7,6 @@
 
 typedef struct zhitm_object_ zhitm_object_;
 
-typedef enum zhitm_constancy_ {
-    ZHITM_MUTABLE_,
-    ZHITM_SHARED_CONST_, /* from a std::shared_ptr<const T>: a change warns */
-    ZHITM_CONST_
-} zhitm_constancy_;
-
 /** A link is in two lists: the parents of its child, and the children of its parent. */
 typedef struct zhitm_link_ {
     zhitm_object_ *parent;
@@ -31,7 +25,7 @@ struct zhitm_object_ {
     void *destroyed;                  /* the argument for `destroy`: the object or its share */
     int is_shared;
     int is_memory; /* it holds the arguments of a call, and has no handles */
-    zhitm_constancy_ constancy;
+    int is_constant;
     size_t handle_count;
     zhitm_link_ *parents;
     zhitm_link_ *children;

@@ -165,8 +165,7 @@ static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *t
         return NULL;
     }
     int is_new = call->page->handles.objects.count > count;
-    zhitm_constancy_ constancy = is_constant ? ZHITM_CONST_ : call->constancy;
-    object->constancy = is_new || constancy < object->constancy ? constancy : object->constancy;
+    object->is_constant = (is_constant || call->returns_constant) && (is_new || object->is_constant);
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
     zhitm_add_digits_(line, call->last_handle, 10);
@@ -184,19 +183,18 @@ static inline void zhit_return_constant(zhit_call *call, const char *type, void 
 
 static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
     const zhitm_object_ *known = zhitm_known_object_(call, type, object);
-    return known && known->constancy == ZHITM_CONST_;
+    return known && known->is_constant;
 }
 
 static inline int zhit_will_change(zhit_call *call, int index) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (object && object->constancy == ZHITM_CONST_) {
-        zhit_raise(call, "Constant", "cannot change this %s: the server has returned it as const", object->type->name);
+    if (object && object->is_constant) {
+        zhit_raise(
+            call, "Constant",
+            "cannot change this %s: the server has returned it as const; bind a function that takes it as const, "
+            "or return a copy",
+            object->type->name);
         return -1;
-    }
-    if (object && object->constancy == ZHITM_SHARED_CONST_) {
-        zhitm_warn_once_(call->signature, ZHITM_CHANGES_CONST_,
-                         "may change an object that the server has returned as std::shared_ptr<const T>; take the "
-                         "object as const, or return a copy or a std::shared_ptr<T>");
     }
     return 0;
 }
