@@ -39,8 +39,6 @@ def read_frame(stream):
 
 def read_request(stream):
     request, kind = b"", b"D"
-    if stream.peek(1)[:1] == b"H":
-        read_frame(stream)
     while kind == b"D":
         kind, payload = read_frame(stream)
         assert kind in b"DE", kind
@@ -56,6 +54,8 @@ def listener(family, play):
         connection, _ = server.accept()
         connection.settimeout(PATIENCE)
         with connection, connection.makefile("rb") as stream:
+            if stream.peek(1)[:1] == b"H" and b"announce=1" in read_frame(stream)[1]:
+                connection.sendall(frame(b"G", b""))
             play(stream, connection.sendall)
 
     with tempfile.TemporaryDirectory() as folder:

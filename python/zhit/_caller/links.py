@@ -44,6 +44,7 @@ class AsyncLink(Protocol):
 
 class HitLink(Hit):
     pool_key = ANY_KEY
+    _may_cancel = False  # Only a `Page` offers that, and sets this.
     _confirmed_stop = 0  # The number of the request whose S (stop) frame the slot has confirmed.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from zhit import _warning
 from zhit._caller.callers import Served, connect, connect_async, observe
+from zhit._caller.links import HitLink
 from zhit._caller.places import Options, Place
 from zhit._caller.proxies import AsyncProxy
 
@@ -24,6 +25,8 @@ class Page(Generic[T]):
     def __enter__(self) -> T:
         self._begin()
         caller = self._caller = connect(self._served, self._place, *observe(self._served, self._options))
+        if isinstance(caller.link, HitLink):
+            caller.link._may_cancel = True
         try:
             instance: T = caller.open(self._args, self._kwargs)
         except BaseException as error:
