@@ -149,6 +149,41 @@ def test_a_source_that_a_failed_request_read_is_refused_until_it_is_rewound(ask,
         equal_bytes(ask(echo, source, is_async), DATA)
 
 
+@pytest.mark.needs("module fastapi")
+def test_an_upload_of_fastapi_is_refused_until_it_is_rewound(ask, echo, loop):
+    from fastapi import UploadFile
+
+    upload = UploadFile(io.BytesIO(b"fail" + DATA))
+    with raises(zhit.Failed):
+        ask(echo, upload, is_async=True)
+    with raises(ValueError, "a request that failed has read from it"):
+        ask(echo, upload, is_async=True)
+    for _ in range(2):
+        loop.run_until_complete(upload.seek(len(b"fail")))
+        equal_bytes(ask(echo, upload, is_async=True), DATA)
+
+
+@pytest.mark.needs("module fastapi")
+def test_an_upload_that_rewinds_without_its_file_is_not_refused(ask, echo, loop):
+    from fastapi import UploadFile
+
+    class Cached(UploadFile):
+        cache = None
+
+        async def read(self, size=-1):
+            self.cache = self.cache or io.BytesIO(self.file.read())
+            return self.cache.read(size)
+
+        async def seek(self, offset):
+            self.cache.seek(offset)
+
+    upload = Cached(io.BytesIO(b"fail" + DATA))
+    with raises(zhit.Failed):
+        ask(echo, upload, is_async=True)
+    loop.run_until_complete(upload.seek(len(b"fail")))
+    equal_bytes(ask(echo, upload, is_async=True), DATA)
+
+
 def test_a_built_in_iterator_of_a_failed_request_is_freed_by_the_next_hit(ask, echo):
     file = io.BytesIO(b"fail")
     reference, source = weakref.ref(file), iter(file.read, b"")
