@@ -50,7 +50,7 @@ class _Place(NamedTuple):
 
 
 def describe(cls: type) -> Fields:
-    handles = list(dict.fromkeys(getattr(cls, "handles", ())))
+    handles = classes.handle_types(cls)
     found = _Types(handles)
     methods = [found.method(cls, name) for name in classes.public_methods(cls) if name not in classes.hooks_of(cls)]
     kinds = []

@@ -247,7 +247,13 @@ def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
 def signatures(cls: type) -> list[str]:
     """Returns the signature of each method available to callers, such as "render(name, dpi=...)". Methods of handles come last."""
     own = [_signature(cls, name) for name in public_methods(cls) if name not in hooks_of(cls)]
-    return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in public_methods(kind)]
+    return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in handle_types(cls) for name in public_methods(kind)]
+
+
+def handle_types(cls: type) -> list[type]:
+    """Returns the classes in `handles`. A set is sorted, because its order depends on addresses."""
+    handles = getattr(cls, "handles", ())
+    return sorted(handles, key=name_of) if isinstance(handles, (set, frozenset)) else list(dict.fromkeys(handles))
 
 
 def broadcast_signatures(cls: Target) -> list[str]:
