@@ -29,7 +29,7 @@ pub enum Language {
 }
 
 /// The names that the user chooses.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The Java package of the generated file.
     pub package: Option<String>,

@@ -1,0 +1,198 @@
+//! Writes the signature and the body of each method.
+//!
+//! A method takes its arguments as one object. Two parameters that swap places in a new release therefore cannot swap
+//! their arguments, not even after the module was generated again.
+
+use super::spelling::{Members, PROTOCOLS, block, key, list, object, property, quote, quote_all};
+use super::types::{Position, Types, written};
+use crate::{Method, Parameter, Passing, Type};
+
+/// How a generated method calls the server's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Direct,
+    /// With `into`, which turns the items of a Python generator into a download.
+    Download,
+    Later,
+}
+
+/// A method of an interface, and its implementation.
+pub(super) struct Code {
+    pub(super) declaration: String,
+    pub(super) definition: String,
+}
+
+/// Returns the methods of the direct interface, and those of the interface for `later`.
+pub(super) fn of_class(types: &Types, methods: &[&Method]) -> [Vec<Code>; 2] {
+    let mut members = Members::new(methods.iter().map(|method| method.name.as_str()), PROTOCOLS);
+    let (mut direct, mut later) = (Vec::new(), Vec::new());
+    for method in methods {
+        let name = members.listed(&method.name);
+        let call = Call::new(types, method);
+        direct.push(call.code(&name, Form::Direct));
+        if types.description.can_download(method) && !method.sends_pieces {
+            direct.push(call.code(&members.added(&format!("{name}_into")), Form::Download));
+        }
+        if types.description.can_run_later(method) {
+            later.push(call.code(&name, Form::Later));
+        }
+    }
+    [direct, later]
+}
+
+/// A parameter, with its key in the object of arguments.
+struct Argument<'a> {
+    parameter: &'a Parameter,
+    name: String,
+    is_upload: bool,
+}
+
+struct Call<'a> {
+    types: &'a Types<'a>,
+    method: &'a Method,
+    arguments: Vec<Argument<'a>>,
+    /// The key of the array for Python's `*args`.
+    rest: Option<String>,
+}
+
+impl<'a> Call<'a> {
+    fn new(types: &'a Types<'a>, method: &'a Method) -> Self {
+        let mut members = Members::new(method.parameters.iter().map(|one| one.name.as_str()), &[]);
+        let argument = |(index, parameter): (usize, &'a Parameter)| Argument {
+            parameter,
+            name: members.listed(&parameter.name),
+            is_upload: method.upload() == Some(index),
+        };
+        let arguments = method.parameters.iter().enumerate().map(argument).collect();
+        Self {
+            types,
+            method,
+            arguments,
+            rest: method.takes_more.then(|| members.added("rest")),
+        }
+    }
+
+    fn code(&self, name: &str, form: Form) -> Code {
+        let (result, value) = self.result(form);
+        let signature = |is_definition| format!("{}({}): {result}", key(name), self.parameters(form, is_definition));
+        let names: Vec<&str> = (self.arguments.iter().map(|one| one.name.as_str()))
+            .chain(self.rest.as_deref())
+            .collect();
+        let check =
+            (!names.is_empty()).then(|| format!("$checkArguments({}, args, {});", quote(name), quote_all(names)));
+        let prefix = if form == Form::Later { "" } else { "async " };
+        let body = [
+            format!("const result = {};", self.call(form)),
+            format!("return {value};"),
+        ];
+        Code {
+            declaration: format!("{};", signature(false)),
+            definition: block(&format!("{prefix}{}", signature(true)), check.into_iter().chain(body)),
+        }
+    }
+
+    /// Returns the type of the result, and the expression that makes it from the client's `result`.
+    fn result(&self, form: Form) -> (String, String) {
+        let kind = if form == Form::Download {
+            &Type::Any
+        } else {
+            &self.method.result
+        };
+        let (spelled, reader) = (self.types.spell(kind, Position::Result), self.types.reader(kind));
+        let place = quote(&format!("the result of {}", self.method.name));
+        match (form, kind.required()) {
+            (Form::Later, Type::Handle(index)) => {
+                let interface = &self.types.classes[*index].later;
+                (interface.clone(), format!("new $Class_{interface}(result)"))
+            }
+            (Form::Later, _) => (
+                format!("Pending<{spelled}>"),
+                format!("new $Pending(result, {reader}, {place})"),
+            ),
+            _ => (
+                format!("Promise<{spelled}>"),
+                format!("{reader}(await result, {place})"),
+            ),
+        }
+    }
+
+    fn parameters(&self, form: Form, is_definition: bool) -> String {
+        let position = if form == Form::Later {
+            Position::LaterArgument
+        } else {
+            Position::Argument
+        };
+        let field = |one: &Argument| {
+            let Parameter { kind, is_optional, .. } = one.parameter;
+            let spelled = match kind {
+                Type::Optional(_) if one.is_upload => "Upload | null".to_owned(),
+                _ if one.is_upload => "Upload".to_owned(),
+                _ => self.types.spell(kind, position),
+            };
+            if *is_optional {
+                format!("{}?: {spelled} | undefined", key(&one.name))
+            } else {
+                format!("{}: {spelled}", key(&one.name))
+            }
+        };
+        let rest = self
+            .rest
+            .iter()
+            .map(|name| format!("{}?: readonly unknown[] | undefined", key(name)));
+        let fields: Vec<String> = self.arguments.iter().map(field).chain(rest).collect();
+        let downloads = form == Form::Download || self.method.sends_pieces;
+        let is_needed = downloads || self.arguments.iter().any(|one| !one.parameter.is_optional);
+        let args = (!fields.is_empty()).then(|| match (is_needed, is_definition) {
+            (true, _) => format!("args: {{ {} }}", fields.join("; ")),
+            (false, true) => format!("args: {{ {} }} = {{}}", fields.join("; ")),
+            (false, false) => format!("args?: {{ {} }}", fields.join("; ")),
+        });
+        let options = match form {
+            Form::Later => None,
+            _ if downloads => Some("options: DownloadOptions"),
+            // A method that declares no result may stream as well.
+            _ if self.method.result == Type::Any => Some("options?: Partial<DownloadOptions>"),
+            _ => Some("options?: zhit.AskOptions"),
+        };
+        list(args.into_iter().chain(options.map(str::to_owned)))
+    }
+
+    fn call(&self, form: Form) -> String {
+        let named = self.call_with(form, |passing| passing == Passing::Position, None);
+        let Some(rest) = &self.rest else { return named };
+        let rest = property("args", rest);
+        let positional = self.call_with(form, |passing| passing != Passing::Keyword, Some(&rest));
+        format!("{rest}?.length\n  ? {positional}\n  : {named}")
+    }
+
+    fn call_with(&self, form: Form, has_position: fn(Passing) -> bool, rest: Option<&str>) -> String {
+        let method = quote(&self.method.name);
+        let (positional, named): (Vec<&Argument>, Vec<&Argument>) = self
+            .arguments
+            .iter()
+            .partition(|one| has_position(one.parameter.passing));
+        let kwargs = object(named.iter().map(|one| (one.parameter.name.as_str(), self.value(one))));
+        if positional.is_empty() && rest.is_none() {
+            let options = if form == Form::Later { "" } else { ", options" };
+            return format!("this[$target].call({method}, [], {kwargs}{options})");
+        }
+        let names = quote_all(positional.iter().map(|one| one.parameter.name.as_str()));
+        let values = list(positional.iter().map(|one| self.value(one)));
+        let rest = rest.map_or_else(String::new, |rest| format!(", {rest}"));
+        let options = if form == Form::Later { "" } else { "...options, " };
+        format!(
+            "this[$target].call({method}, $positional({method}, {names}, [{values}]{rest}), {kwargs}, \
+             {{ {options}names: {names} }})"
+        )
+    }
+
+    fn value(&self, argument: &Argument) -> String {
+        let Parameter { kind, is_optional, .. } = argument.parameter;
+        let writer = if argument.is_upload && !self.types.is_c() {
+            Some("$writeStream".to_owned())
+        } else {
+            self.types.writer(kind)
+        };
+        written(writer, *is_optional, property("args", &argument.name))
+    }
+}

@@ -1,0 +1,363 @@
+/** A number, or a bigint if it is beyond 53 bits. */
+export type Integer = number | bigint;
+
+/** A duration. The server keeps three decimal places. */
+export type Milliseconds = number;
+
+/** A readable stream, an async generator, a `Request`, a `Blob` or bytes. */
+export type Upload = AsyncIterable<zhit.Bytes> | zhit.WebBody | Uint8Array;
+
+/** `into` gets the method's output, and stays open. After an error, its bytes are invalid. */
+export type DownloadOptions = zhit.AskOptions & { into: import("node:stream").Writable };
+
+/** The result of a call in `Instance.later`, which `get` returns once that has ended. */
+export interface Pending<T> {
+  get(): T;
+}
+
+/** Returns the client's own handle, which you can `save`, `release` or pass to the `of` of a derived class. */
+export function handleOf(typed: object): zhit.Handle {
+  const target: unknown = typed instanceof $Wrapper ? typed[$target] : typed;
+  if (target instanceof zhit.Handle) return target;
+  throw new TypeError("cannot get the handle of this object: no call of this module has returned it");
+}
+
+/** Keeps classes with the same methods apart. No object has this key, so a fake needs none. */
+declare const $kind: unique symbol;
+
+const $target = Symbol("target");
+
+class $Wrapper<T> {
+  readonly [$target]: T;
+  constructor(target: T) {
+    this[$target] = target;
+  }
+}
+
+class $Handle extends $Wrapper<zhit.Handle> {
+  [Symbol.dispose](): void {
+    this[$target].release();
+  }
+}
+
+class $Pending<T> extends $Wrapper<zhit.Later> implements Pending<T> {
+  #read: () => T;
+  #result: [T] | undefined;
+  constructor(later: zhit.Later, read: $Reader<T>, place: string) {
+    super(later);
+    this.#read = () => read(later.get(), place);
+  }
+  get(): T {
+    return (this.#result ??= [this.#read()])[0];
+  }
+}
+
+/** Accepts a class that this module does not know, because it may derive from the wanted one. */
+function $checkClass(handle: zhit.Handle, wanted: string): zhit.Handle {
+  const lineage = $lineages.get(handle.class.replace(/^.*[:.]/, ""));
+  if (!lineage || lineage.includes(wanted)) return handle;
+  throw new TypeError(`cannot use the handle of ${handle.class} as ${wanted}: it does not derive from that class`);
+}
+
+/** A misspelled optional argument would otherwise be ignored. */
+function $checkArguments(method: string, args: object, names: string[]): void {
+  if (typeof args !== "object") {
+    throw new TypeError(`cannot call ${method}: its arguments have names; write an object with ${names.join(", ")}`);
+  }
+  for (const name in args) {
+    if (names.includes(name)) continue;
+    throw new TypeError(`cannot call ${method} with ${name}: its parameters are ${names.join(", ")}`);
+  }
+}
+
+function $positional(method: string, names: string[], values: unknown[], rest: readonly unknown[] = []): unknown[] {
+  while (rest.length === 0 && values.length > 0 && values[values.length - 1] === undefined) values.pop();
+  const gap = values.indexOf(undefined);
+  if (gap < 0) return [...values, ...rest.map($writeAny)];
+  throw new TypeError(`cannot call ${method} without ${names[gap]}: a later argument goes by position; pass both`);
+}
+
+/** Servers do not check their results, so each reader does. */
+type $Reader<T> = (value: unknown, place: string) => T;
+
+function $mismatch(value: unknown, place: string, wanted: string): never {
+  const found = value instanceof zhit.Value ? value.type : value == null ? value : Object(value).constructor?.name;
+  throw new TypeError(
+    `cannot read ${place}: expected ${wanted}, but got ${found}; the method has run. ` +
+      "Generate this module again, or correct the type that the server declares",
+  );
+}
+
+function $readAny(value: unknown, _place: string): unknown {
+  return value;
+}
+
+/** Bytes are the output of a method that streams. They must not get lost. */
+function $readVoid(value: unknown, place: string): void {
+  if (Buffer.isBuffer(value)) $mismatch(value, place, "no result");
+}
+
+/** Unpacks the common scalars of numpy. */
+function $scalarOf(value: unknown): unknown {
+  if (!(value instanceof zhit.Value) || value.type !== "npscalar") return value;
+  const [bytes, dtype] = [value.content as Buffer, value.details["dtype"]];
+  if (dtype === "<f8") return bytes.readDoubleLE();
+  if (dtype === "<f4") return bytes.readFloatLE();
+  if (dtype === "<i8") return bytes.readBigInt64LE();
+  if (dtype === "<i4") return bytes.readInt32LE();
+  return dtype === "|b1" ? bytes[0] !== 0 : value;
+}
+
+function $readBoolean(value: unknown, place: string): boolean {
+  const scalar = typeof value === "boolean" ? value : $scalarOf(value);
+  return typeof scalar === "boolean" ? scalar : $mismatch(value, place, "a boolean");
+}
+
+function $readNumber(value: unknown, place: string): number {
+  if (typeof value === "number") return value;
+  const scalar = $scalarOf(value);
+  return ["number", "bigint", "boolean"].includes(typeof scalar) ? Number(scalar) : $mismatch(value, place, "a number");
+}
+
+function $readInteger(value: unknown, place: string): Integer {
+  if (Number.isSafeInteger(value)) return value as number;
+  const scalar = $scalarOf(value);
+  const number = $readNumber(scalar, place);
+  if (Number.isSafeInteger(number)) return number;
+  return typeof scalar === "bigint" ? scalar : $mismatch(value, place, "an integer");
+}
+
+function $readText(value: unknown, place: string): string {
+  return typeof value === "string" ? value : $mismatch(value, place, "text");
+}
+
+function $readBytes(value: unknown, place: string): zhit.Reply {
+  return Buffer.isBuffer(value) ? value : $mismatch(value, place, "bytes");
+}
+
+function $readTextOrBytes(value: unknown, place: string): string | zhit.Reply {
+  return typeof value === "string" || Buffer.isBuffer(value) ? value : $mismatch(value, place, "text or bytes");
+}
+
+function $contentOf(value: unknown, place: string, type: string): any {
+  return value instanceof zhit.Value && value.type === type ? value.content : $mismatch(value, place, type);
+}
+
+function $readAsText(type: string): $Reader<string> {
+  return (value, place) => $contentOf(value, place, type);
+}
+
+function $readDate(value: unknown, place: string): Date {
+  return value instanceof Date ? value : $mismatch(value, place, "datetime");
+}
+
+function $readDateOrText(value: unknown, place: string): Date | string {
+  return value instanceof Date ? value : $contentOf(value, place, "datetime");
+}
+
+function $readDuration(value: unknown, place: string): Milliseconds {
+  const [days, seconds, microseconds] = $contentOf(value, place, "timedelta");
+  return ((days * 86400 + seconds) * 1e6 + microseconds) / 1e3;
+}
+
+function $readNullable<T>(read: $Reader<T>): $Reader<T | null> {
+  return (value, place) => (value === null ? null : read(value, place));
+}
+
+function $itemsOf(value: unknown, place: string): unknown[] {
+  if (Array.isArray(value)) return value;
+  const items = value instanceof zhit.Value && value.details["dtype"] === "|u1" ? value.content : value;
+  const isList = items instanceof Set || ArrayBuffer.isView(items);
+  return isList ? Array.from(items as Set<unknown>) : $mismatch(value, place, "a list");
+}
+
+function $readList<T>(read: $Reader<T>): $Reader<T[]> {
+  return (value, place) => $itemsOf(value, place).map((item) => read(item, place));
+}
+
+/** The client returns typed arrays only after `Instance.connect`. */
+function $readNumbers<T extends ArrayLike<number>>(Type: new (items: number[]) => T): $Reader<T> {
+  return (value, place) => {
+    if (value instanceof Type) return value;
+    const items = $readList($readNumber)(value, place);
+    const array = new Type(items);
+    const fits = items.every((item, index) => item === array[index] || Object.is(item, array[index]));
+    return fits ? array : $mismatch(value, place, `numbers that fit ${Type.name}`);
+  };
+}
+
+function $readIntegers(value: unknown, place: string): BigInt64Array {
+  if (value instanceof BigInt64Array) return value;
+  const items = $readList($readInteger)(value, place).map((item) => BigInt(item));
+  const fits = items.every((item) => item === BigInt.asIntN(64, item));
+  return fits ? new BigInt64Array(items) : $mismatch(value, place, "integers of 64 bits");
+}
+
+function $readSet<T>(read: $Reader<T>): $Reader<Set<T>> {
+  return (value, place) => new Set($readList(read)(value, place));
+}
+
+function $readTuple<T extends unknown[]>(...readers: { [I in keyof T]: $Reader<T[I]> }): $Reader<T> {
+  return (value, place) => {
+    const items = $itemsOf(value, place);
+    if (items.length !== readers.length) $mismatch(value, place, `${readers.length} items`);
+    return readers.map((read: $Reader<unknown>, index) => read(items[index], place)) as T;
+  };
+}
+
+function $fieldsOf(value: unknown, place: string): Record<string, unknown> {
+  const fields = value instanceof zhit.Value ? value.content : value;
+  const isPlain = fields != null && Object.getPrototypeOf(fields) === Object.prototype;
+  return isPlain ? fields : $mismatch(value, place, "an object");
+}
+
+/** Converts in place, because the client remembers the order of this object's keys. */
+function $readObject<T>(read: $Reader<T>): $Reader<Record<string, T>> {
+  return (value, place) => {
+    const fields = $fieldsOf(value, place);
+    for (const key of Object.keys(fields)) fields[key] = read(fields[key], place);
+    return fields as Record<string, T>;
+  };
+}
+
+function $readMap<K, V>(readKey: $Reader<K>, read: $Reader<V>): $Reader<Map<K, V>> {
+  return (value, place) => {
+    const pairs: [unknown, unknown][] = value instanceof Map ? [...value] : Object.entries($fieldsOf(value, place));
+    return new Map(pairs.map(([key, item]) => [readKey(key, place), read(item, place)]));
+  };
+}
+
+function $readObjectOrMap<T>(read: $Reader<T>): $Reader<Record<string, T> | Map<unknown, T>> {
+  return (value, place) => (value instanceof Map ? $readMap($readAny, read) : $readObject(read))(value, place);
+}
+
+/** Keeps the client's own generator, which the client recognises if it is passed as an upload. */
+function $readGenerator<T>(read: $Reader<T>): $Reader<AsyncGenerator<T, unknown, void>> {
+  return (value, place) => {
+    if (!(Symbol.asyncIterator in Object(value))) $mismatch(value, place, "a generator");
+    const items = value as AsyncGenerator<T, unknown, void>;
+    const next = items.next.bind(items);
+    items.next = async () => {
+      const step = await next();
+      try {
+        return step.done ? step : { done: false, value: read(step.value, place) };
+      } catch (error) {
+        return items.throw(error);
+      }
+    };
+    return items;
+  };
+}
+
+function $readHandle<T>(Type: new (handle: zhit.Handle) => T): $Reader<T> {
+  return (value, place) => (value instanceof zhit.Handle ? new Type(value) : $mismatch(value, place, "a handle"));
+}
+
+function $readMember<T extends string>(names: T[]): $Reader<T> {
+  const known = new Set<unknown>(names);
+  return (value, place) => {
+    const name = value instanceof zhit.Value && value.type === "enum" ? value.content : value;
+    return known.has(name) ? name : $mismatch(value, place, `one of ${names.join(", ")}`);
+  };
+}
+
+function $readOrNumber<T>(read: $Reader<T>): $Reader<T | number> {
+  return (value, place) => (typeof value === "number" ? value : read(value, place));
+}
+
+function $readFlags<T extends Integer>(members: [string, bigint][], convert: (bits: Integer) => T): $Reader<T> {
+  return (value, place) => {
+    const content = value instanceof zhit.Value && value.type === "enum" ? value.content : value;
+    const bits = $readInteger(members.find(([name]) => name === content)?.[1] ?? content, place);
+    return BigInt(convert(bits)) === BigInt(bits) ? convert(bits) : $mismatch(value, place, "flags of 53 bits");
+  };
+}
+
+/** Converts an argument to the value that the client must send. */
+type $Writer = (value: any) => unknown;
+
+function $writeAny(value: unknown): unknown {
+  return value instanceof $Wrapper ? value[$target] : value;
+}
+
+function $writeHandle(value: unknown): unknown {
+  const target = $writeAny(value);
+  if (target instanceof zhit.Handle || target instanceof zhit.Later) return target;
+  throw new TypeError("cannot send this object as a handle: no call of this module has returned it");
+}
+
+function $writeOptional(write: $Writer): $Writer {
+  return (value) => (value == null ? value : write(value));
+}
+
+/** Python would get a float. */
+function $writeInteger(value: unknown): unknown {
+  if (typeof value !== "number") return value;
+  if (Number.isSafeInteger(value)) return value + 0; // Turns -0 into 0.
+  throw new TypeError(`cannot send ${value} as an integer: it has a fraction or more than 53 bits; round it, or use a bigint`);
+}
+
+/** Python would get a whole number as an int. */
+function $writeFloat(value: unknown): unknown {
+  return Number.isInteger(value) ? new zhit.Value("float", value) : value;
+}
+
+function $writeMarker(type: string, details: Record<string, unknown> = {}): $Writer {
+  return (value) => new zhit.Value(type, value, details);
+}
+
+function $writeDateOrText(value: unknown): unknown {
+  return typeof value === "string" ? new zhit.Value("datetime", value) : value;
+}
+
+function $writeDuration(value: Milliseconds): unknown {
+  const microseconds = Math.round(value * 1e3) + 0; // Turns -0 into 0.
+  const days = Math.floor(microseconds / 86400e6);
+  const rest = microseconds - days * 86400e6;
+  return new zhit.Value("timedelta", [days, Math.floor(rest / 1e6), rest % 1e6]);
+}
+
+/** Python would get bytes instead of a stream. */
+function $writeStream(value: unknown): unknown {
+  async function* once() {
+    yield value;
+  }
+  return ArrayBuffer.isView(value) ? once() : value;
+}
+
+/** The client would send a Uint8Array as bytes. */
+function $writeUint8s(value: unknown): unknown {
+  if (!(value instanceof Uint8Array)) return value;
+  return new zhit.Value("ndarray", value, { dtype: "|u1", shape: [value.length] });
+}
+
+function $writeList(write: $Writer): $Writer {
+  return (items: Iterable<unknown>) => (Array.isArray(items) ? items : [...items]).map(write);
+}
+
+function $writeSet(write: $Writer): $Writer {
+  return (items: Set<unknown>) => new Set([...items].map(write));
+}
+
+function $writeTuple(...writers: $Writer[]): $Writer {
+  return (items: unknown[]) => {
+    const written = items.map((item, index) => (writers[index] ?? $writeAny)(item));
+    return new zhit.Value("tuple", written);
+  };
+}
+
+function $writeDict(writeKey: $Writer, write: $Writer): $Writer {
+  return (dict: object) => {
+    if (dict instanceof Map) return new Map([...dict].map(([key, item]) => [writeKey(key), write(item)]));
+    return Object.fromEntries(Object.entries(dict).map(([key, item]) => [key, write(item)]));
+  };
+}
+
+/** With `members`, a C server refuses flags whose bits have changed. */
+function $writeFlags(members: [string, bigint][], details: Record<string, unknown> = {}): $Writer {
+  return (value: Integer) => {
+    const parts = members.filter(([, bits]) => bits !== BigInt(0) && (BigInt(value) & bits) === bits);
+    const listed = parts.flatMap(([name, bits]) => [name, { $: "int", v: bits.toString(16) }]);
+    return new zhit.Value("enum", value, { ...details, members: listed });
+  };
+}

@@ -1,0 +1,243 @@
+//! Names the server's types, and returns the expressions that convert their values.
+
+use super::spelling::{list, quote};
+use crate::names::{Scope, pascal};
+use crate::{Description, Server, Type};
+
+/// The global and exported names that generated code uses, and those that TypeScript needs for older targets.
+const RESERVED: &str = "Array ArrayBuffer ArrayLike AsyncGenerator AsyncIterable BigInt BigInt64Array Buffer Date \
+    DownloadOptions Float32Array Float64Array Int16Array Int32Array Integer Iterable Map Math Milliseconds Number \
+    Object Partial Pending Promise ReadonlyMap ReadonlySet Record Reflect Set Symbol TypeError Uint8Array \
+    Upload WeakMap WeakSet";
+
+/// Where a value appears.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Position {
+    /// In a result, or in a record, which has one interface for both directions.
+    Result,
+    /// In an argument, which may have more forms.
+    Argument,
+    /// In an argument inside `later`, where placeholders stand for handles.
+    LaterArgument,
+}
+
+/// The two interfaces of the server or of a class.
+pub(super) struct Interfaces {
+    pub(super) direct: String,
+    pub(super) later: String,
+}
+
+pub(super) struct Types<'a> {
+    pub(super) description: &'a Description,
+    pub(super) server: Interfaces,
+    pub(super) classes: Vec<Interfaces>,
+    pub(super) records: Vec<String>,
+    pub(super) enums: Vec<String>,
+    pub(super) errors: String,
+}
+
+impl<'a> Types<'a> {
+    /// The server's own names come first, so that no derived name displaces one.
+    pub(super) fn new(description: &'a Description, name: &str) -> Self {
+        let mut scope = Scope::new(RESERVED.split(' '));
+        let server = scope.take(name);
+        let mut take = |name: &str| scope.take(&pascal(name));
+        let classes: Vec<String> = description.classes.iter().map(|one| take(&one.name)).collect();
+        let records = description.records.iter().map(|one| take(&one.name)).collect();
+        let enums = description.enums.iter().map(|one| take(&one.name)).collect();
+        let errors = scope.take(&format!("{server}Errors"));
+        let mut interfaces = |direct: String| Interfaces {
+            later: scope.take(&format!("Later{direct}")),
+            direct,
+        };
+        Self {
+            description,
+            server: interfaces(server),
+            classes: classes.into_iter().map(interfaces).collect(),
+            records,
+            enums,
+            errors,
+        }
+    }
+
+    pub(super) fn is_c(&self) -> bool {
+        self.description.server == Server::C
+    }
+
+    /// Whether a C server returns a number for a value that no member of this enum has.
+    fn may_be_number(&self, index: usize) -> bool {
+        self.is_c() && !self.description.enums[index].is_flags
+    }
+
+    /// The class in which a list of these items arrives, if it is not a plain array.
+    fn typed_array(&self, item: &Type) -> Option<&'static str> {
+        let class = match item {
+            Type::Uint8 => "Uint8Array",
+            Type::Int16 => "Int16Array",
+            Type::Int => "Int32Array",
+            Type::Int64 => "BigInt64Array",
+            Type::Float => "Float32Array",
+            Type::Double => "Float64Array",
+            _ => return None,
+        };
+        self.is_c().then_some(class)
+    }
+
+    pub(super) fn spell(&self, kind: &Type, position: Position) -> String {
+        let is_result = position == Position::Result;
+        let part = |kind: &Type| self.spell(kind, position);
+        let readonly = if is_result { "" } else { "readonly " };
+        let collection = if is_result { "" } else { "Readonly" };
+        match kind {
+            Type::Optional(inner) => format!("{} | null", part(inner)),
+            Type::Generator(item) if is_result => format!("AsyncGenerator<{}, unknown, void>", part(item)),
+            Type::List(item) | Type::Generator(item) => {
+                let array = match part(item) {
+                    compound if compound.contains(' ') => format!("{readonly}({compound})[]"),
+                    simple => format!("{readonly}{simple}[]"),
+                };
+                match self.typed_array(item) {
+                    Some(class) if is_result => class.to_owned(),
+                    Some(class) => format!("{class} | {array}"),
+                    None => array,
+                }
+            }
+            Type::Set(item) => format!("{collection}Set<{}>", part(item)),
+            Type::Dict(key, value) => {
+                let value = part(value);
+                let map = format!("{collection}Map<{}, {value}>", part(key));
+                match **key {
+                    Type::Text => format!("Record<string, {value}>"),
+                    Type::Any => format!("Record<string, {value}> | {map}"),
+                    _ => map,
+                }
+            }
+            Type::Tuple(items) => format!("{readonly}[{}]", list(items.iter().map(part))),
+            Type::Handle(index) if position == Position::LaterArgument => self.classes[*index].later.clone(),
+            Type::Handle(index) => self.classes[*index].direct.clone(),
+            Type::Record(index) => self.records[*index].clone(),
+            Type::Enum(index) if is_result && self.may_be_number(*index) => format!("{} | number", self.enums[*index]),
+            Type::Enum(index) => self.enums[*index].clone(),
+            plain => self.spell_plain(plain, is_result).to_owned(),
+        }
+    }
+
+    fn spell_plain(&self, kind: &Type, is_result: bool) -> &'static str {
+        match kind {
+            Type::Void => "void",
+            Type::Bool => "boolean",
+            Type::Int64 => "Integer",
+            number if number.is_number() => "number",
+            Type::Text | Type::Date | Type::Time | Type::Decimal | Type::Uuid | Type::Path => "string",
+            Type::TextOrBytes if !is_result => "string | Uint8Array",
+            Type::TextOrBytes if self.is_c() => "string",
+            Type::TextOrBytes => "string | zhit.Reply",
+            Type::Bytes | Type::Stream if !is_result => "Uint8Array",
+            Type::Bytes => "zhit.Reply",
+            Type::Timedelta => "Milliseconds",
+            Type::Datetime if self.is_c() => "Date",
+            Type::Datetime => "Date | string",
+            _ => "unknown",
+        }
+    }
+
+    /// Returns a function that checks a value from the client, and converts it to the type of a result.
+    pub(super) fn reader(&self, kind: &Type) -> String {
+        let of = |helper: &str, part: &Type| format!("${helper}({})", self.reader(part));
+        match kind {
+            Type::Optional(inner) => of("readNullable", inner),
+            Type::List(item) => match self.typed_array(item) {
+                Some(_) if **item == Type::Int64 => "$readIntegers".to_owned(),
+                Some(class) => format!("$readNumbers<{class}>({class})"),
+                None => of("readList", item),
+            },
+            Type::Set(item) => of("readSet", item),
+            Type::Generator(item) => of("readGenerator", item),
+            Type::Dict(key, value) => match **key {
+                Type::Text => of("readObject", value),
+                Type::Any => of("readObjectOrMap", value),
+                _ => format!("$readMap({}, {})", self.reader(key), self.reader(value)),
+            },
+            Type::Tuple(items) => format!("$readTuple({})", list(items.iter().map(|item| self.reader(item)))),
+            Type::Handle(index) => format!("$readHandle<{0}>($Class_{0})", self.classes[*index].direct),
+            Type::Record(index) => format!("$read_{}", self.records[*index]),
+            Type::Enum(index) if self.may_be_number(*index) => format!("$readOrNumber($read_{})", self.enums[*index]),
+            Type::Enum(index) => format!("$read_{}", self.enums[*index]),
+            plain => match text_marker(plain) {
+                Some(marker) => format!("$readAsText({})", quote(marker)),
+                None => self.plain_reader(plain).to_owned(),
+            },
+        }
+    }
+
+    fn plain_reader(&self, kind: &Type) -> &'static str {
+        match kind {
+            Type::Void => "$readVoid",
+            Type::Bool => "$readBoolean",
+            Type::Int64 => "$readInteger",
+            number if number.is_number() => "$readNumber",
+            Type::TextOrBytes if !self.is_c() => "$readTextOrBytes",
+            Type::Text | Type::TextOrBytes => "$readText",
+            Type::Bytes => "$readBytes",
+            Type::Timedelta => "$readDuration",
+            Type::Datetime if self.is_c() => "$readDate",
+            Type::Datetime => "$readDateOrText",
+            _ => "$readAny",
+        }
+    }
+
+    /// Returns a function that converts an argument, or `None` if the client can send it as it is.
+    pub(super) fn writer(&self, kind: &Type) -> Option<String> {
+        let or_any = |writer: Option<String>| writer.unwrap_or_else(|| "$writeAny".to_owned());
+        let is_python = !self.is_c();
+        Some(match kind {
+            Type::Any => "$writeAny".to_owned(),
+            Type::Int64 if is_python => "$writeInteger".to_owned(),
+            Type::Double if is_python => "$writeFloat".to_owned(),
+            Type::Datetime if is_python => "$writeDateOrText".to_owned(),
+            Type::Timedelta => "$writeDuration".to_owned(),
+            Type::Optional(inner) => format!("$writeOptional({})", self.writer(inner)?),
+            Type::List(item) if **item == Type::Uint8 => "$writeUint8s".to_owned(),
+            Type::List(item) | Type::Generator(item) => format!("$writeList({})", self.writer(item)?),
+            Type::Set(item) => format!("$writeSet({})", self.writer(item)?),
+            // A copy would lose the order that the client remembers for an object from Python.
+            Type::Dict(key, value) if matches!(**key, Type::Text | Type::Any) && **value == Type::Any => return None,
+            Type::Dict(key, value) => match [self.writer(key), self.writer(value)] {
+                [None, None] => return None,
+                writers => format!("$writeDict({})", list(writers.map(or_any))),
+            },
+            Type::Tuple(items) => format!(
+                "$writeTuple({})",
+                list(items.iter().map(|item| or_any(self.writer(item))))
+            ),
+            Type::Handle(_) => "$writeHandle".to_owned(),
+            Type::Record(index) => format!("$write_{}", self.records[*index]),
+            Type::Enum(index) if self.may_be_number(*index) => return None,
+            Type::Enum(index) => format!("$write_{}", self.enums[*index]),
+            plain => format!("$writeMarker({})", quote(text_marker(plain)?)),
+        })
+    }
+}
+
+/// Returns the expression that passes `value` through a writer. `is_optional` allows `undefined`.
+pub(super) fn written(writer: Option<String>, is_optional: bool, value: String) -> String {
+    match writer {
+        None => value,
+        Some(writer) if is_optional && !writer.starts_with("$writeOptional(") => {
+            format!("$writeOptional({writer})({value})")
+        }
+        Some(writer) => format!("{writer}({value})"),
+    }
+}
+
+/// The marker of a Python type that JavaScript knows only as text.
+const fn text_marker(kind: &Type) -> Option<&'static str> {
+    Some(match kind {
+        Type::Date => "date",
+        Type::Time => "time",
+        Type::Decimal => "decimal",
+        Type::Uuid => "uuid",
+        Type::Path => "path",
+        _ => return None,
+    })
+}
