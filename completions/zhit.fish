@@ -147,8 +147,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l label -d 'Name for 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l route -d 'How to route requests and replies [default: auto]' -r -f -a "auto\t'first through the broker, then directly to the slot'
 direct\t'only directly to the slot; fails if that takes longer than --wait'
 broker\t'always through the broker'"
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l format -d 'Print replies as they are, or a JSON object for each [default: text]' -r -f -a "text\t''
-json\t''"
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l format -d 'How to print replies or methods [default: text]' -r -f -a "text\t'replies as they are'
+json\t'a JSON object for each reply'
+java\t'with --methods: a typed client for Java'
+typescript\t'with --methods: a typed client for Node'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l progress -d 'When to show a progress bar on stderr [default: auto]' -r -f -a "auto\t'on a terminal, after a second'
 always\t'on a terminal at once, elsewhere as a line every second'
 never\t'no progress bar'"
@@ -171,6 +173,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l interface -d 'Name the main interface of the generated code [default: Server]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l package -d 'Put the generated Java in this package [default: none]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l import-from -d 'Import zhit\'s client from this Java package, or from a module such as ./zhit.mjs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l call -d 'Call a method with name=TEXT, name:=JSON or name@FILE' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l new -d 'Pass an argument to a Python class\'s constructor, in a Hit\'s first command; repeatable' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l object -d 'Call the handle with this number, which an earlier call in the same Hit printed' -r

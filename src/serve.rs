@@ -85,7 +85,7 @@ pub fn run(
         .is_python_pool
         .then(|| follow_keeper(&options, stop))
         .transpose()?;
-    let foreground = Arc::new(Foreground::new(address, options.is_private, files, for_keeper));
+    let foreground = Arc::new(Foreground::new(Some(address), options.is_private, files, for_keeper));
     let ServeOptions {
         worker,
         listen,

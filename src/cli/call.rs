@@ -5,24 +5,75 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use zhit_bindings::{Language, Options};
+use zhit_core::text::Choice;
 
 use crate::client::HitUse;
-use crate::client::call::{Arguments, Call, Download, Empty};
+use crate::client::call::{Arguments, Bindings, Call, Download, Empty};
 use crate::os::read_limited;
-use crate::term::note;
+use crate::term::{Format, note};
 
-/// The flags that rule out a call.
-const NO_CALL: [&str; 8] = [
-    "lines", "replay", "local", "builtin", "handler", "hold", "open", "close",
-];
+/// The flags that rule out a call or a listing.
+const NO_CALL: [&str; 7] = ["lines", "replay", "builtin", "handler", "hold", "open", "close"];
+
+/// The default for `--interface`.
+const INTERFACE: &str = "Server";
+
+/// A value of the client's `--format`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientFormat {
+    Replies(Format),
+    Code(Language),
+}
+
+impl Choice for ClientFormat {
+    const ALL: &'static [(Self, &'static str, &'static str)] = &[
+        (Self::Replies(Format::Text), "text", "replies as they are"),
+        (Self::Replies(Format::Json), "json", "a JSON object for each reply"),
+        (
+            Self::Code(Language::Java),
+            "java",
+            "with --methods: a typed client for Java",
+        ),
+        (
+            Self::Code(Language::TypeScript),
+            "typescript",
+            "with --methods: a typed client for Node",
+        ),
+    ];
+}
+
+impl ClientFormat {
+    /// The format of everything other than source code.
+    pub(super) const fn of_replies(self) -> Format {
+        match self {
+            Self::Replies(format) => format,
+            Self::Code(_) => Format::Text,
+        }
+    }
+}
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Call a library's methods")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct CallArgs {
     /// List the methods of a C, C++ or Python server
-    #[arg(long, conflicts_with_all = ["requests", "call", "object", "into"], conflicts_with_all = NO_CALL)]
-    methods: bool,
+    ///
+    /// With --format java or typescript, print the source code of a typed client instead. With --local, zhit starts the
+    /// server whose command follows --, lists it, and stops it again.
+    #[arg(long, conflicts_with_all = ["call", "object", "into"], conflicts_with_all = NO_CALL)]
+    pub(super) methods: bool,
+    /// Name the main interface of the generated code [default: Server]
+    #[arg(hide_short_help = true, long, value_name = "NAME")]
+    interface: Option<String>,
+    /// Put the generated Java in this package [default: none]
+    #[arg(hide_short_help = true, long, value_name = "NAME")]
+    package: Option<String>,
+    /// Import zhit's client from this Java package, or from a module such as ./zhit.mjs
+    ///
+    /// By default, Java expects the class Zhit in the same package, and TypeScript imports the npm package zhit.
+    #[arg(hide_short_help = true, long, value_name = "NAME")]
+    import_from: Option<String>,
     /// Call a method with name=TEXT, name:=JSON or name@FILE
     ///
     /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, one name@- streams
@@ -32,19 +83,19 @@ pub(super) struct CallArgs {
     /// of JSON. A generator prints each item. An exception goes to stderr, and the exit code is 1.
     ///
     /// To call a method that answers broadcasts, in every server, use zhit broadcast --call.
-    #[arg(long, value_name = "METHOD", conflicts_with_all = NO_CALL)]
+    #[arg(long, value_name = "METHOD", conflicts_with = "local", conflicts_with_all = NO_CALL)]
     call: Option<String>,
     /// Pass an argument to a Python class's constructor, in a Hit's first command; repeatable
     #[arg(hide_short_help = true, long, value_name = "ARG", conflicts_with = "object", conflicts_with_all = NO_CALL)]
     new: Vec<OsString>,
     /// Call the handle with this number, which an earlier call in the same Hit printed
-    #[arg(hide_short_help = true, long, value_name = "N", requires = "call", conflicts_with_all = NO_CALL)]
+    #[arg(hide_short_help = true, long, value_name = "N", requires = "call", conflicts_with = "local", conflicts_with_all = NO_CALL)]
     object: Option<u64>,
     /// Close the instance of a shared Hit after this call
     ///
     /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back. A client with
     /// its own Hit always closes the instance, and so does --hold if its command and all calls succeed.
-    #[arg(hide_short_help = true, long, conflicts_with_all = NO_CALL)]
+    #[arg(hide_short_help = true, long, conflicts_with = "local", conflicts_with_all = NO_CALL)]
     last: bool,
     /// Write the bytes that the method streams or returns to FILE
     ///
@@ -53,22 +104,49 @@ pub(super) struct CallArgs {
     ///
     /// zhit syncs a temporary file and renames it, keeping the old file's mode and ACL. If that is impossible, as for a
     /// single-file mount, it overwrites FILE instead. If that fails too, the error says where the result is.
-    #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with_all = NO_CALL)]
+    #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with = "local", conflicts_with_all = NO_CALL)]
     into: Option<PathBuf>,
     /// With --into, empty the file if the method streams nothing and returns null, true or 0
     ///
     /// Generators and C++ streams announce an empty stream by themselves. Use this for a C method that sends no empty
     /// piece, or for a server of zhit 0.17.0.
-    #[arg(hide_short_help = true, long, requires = "into", conflicts_with_all = ["methods", "no_empty"], conflicts_with_all = NO_CALL)]
+    #[arg(hide_short_help = true, long, requires = "into", conflicts_with_all = ["methods", "local", "no_empty"], conflicts_with_all = NO_CALL)]
     allow_empty: bool,
     /// With --into, fail and keep the file even if the method streams or returns empty bytes
-    #[arg(hide_short_help = true, long, requires = "into", conflicts_with = "methods", conflicts_with_all = NO_CALL)]
+    #[arg(hide_short_help = true, long, requires = "into", conflicts_with_all = ["methods", "local"], conflicts_with_all = NO_CALL)]
     no_empty: bool,
 }
 
 impl CallArgs {
+    /// Returns the source code that `--methods` must write in this format.
+    pub(super) fn bindings(&self, format: ClientFormat) -> Result<Option<Bindings>, String> {
+        let ClientFormat::Code(language) = format else {
+            if self.interface.is_some() || self.package.is_some() || self.import_from.is_some() {
+                return Err(
+                    "--interface, --package and --import-from need --methods --format java or typescript".to_owned(),
+                );
+            }
+            return Ok(None);
+        };
+        if !self.methods {
+            return Err(format!("--format {} needs --methods", format.name()));
+        }
+        let options = Options {
+            package: self.package.clone(),
+            name: self.interface.as_deref().unwrap_or(INTERFACE).to_owned(),
+            client: self.import_from.clone(),
+        };
+        options.check(language)?;
+        Ok(Some(Bindings { language, options }))
+    }
+
     /// Returns the call with `words` as its arguments, or `None` for plain requests.
-    pub(super) fn into_call(self, words: &[OsString], hit_use: &HitUse) -> Result<Option<Call>, String> {
+    pub(super) fn into_call(
+        self,
+        words: &[OsString],
+        hit_use: &HitUse,
+        bindings: Option<Bindings>,
+    ) -> Result<Option<Call>, String> {
         if !self.methods && self.call.is_none() {
             if self.last || !self.new.is_empty() {
                 return Err("--new and --last need --call or --methods".to_owned());
@@ -99,6 +177,7 @@ impl CallArgs {
         Ok(Some(Call {
             constructor: (!self.new.is_empty()).then_some(constructor),
             method: self.call,
+            bindings,
             arguments,
             object: self.object,
             download: self.into.map(download),

@@ -13,14 +13,16 @@ use zhit_core::protocol::{Timing, limits};
 use zhit_core::session::{Config, HitName};
 use zhit_core::text;
 
-use super::call::CallArgs;
+use super::call::{CallArgs, ClientFormat};
 use super::flags::{HasSettings, HitArgs, JsonArgs, SettingArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
-use super::{Command, ping, resolve, texts};
+use super::{Command, ping, resolve, texts, worker};
 use crate::client::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, PlaceInCluster, Role};
+use crate::layout::{
+    AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, PlaceInCluster, Role, ServerSettings,
+};
 use crate::manage::Operation;
 use crate::net::{OtherBrokers, Remote};
 use crate::os::memory;
@@ -95,9 +97,9 @@ pub(super) struct ClientArgs {
     /// How to route requests and replies [default: auto]
     #[arg(hide_short_help = true, long, value_name = "ROUTE", default_value = "auto", hide_default_value = true, value_parser = choice::<Routing>())]
     route: Routing,
-    /// Print replies as they are, or a JSON object for each [default: text]
-    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
-    format: Format,
+    /// How to print replies or methods [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<ClientFormat>())]
+    format: ClientFormat,
     #[command(flatten)]
     json: JsonArgs,
     /// Exit with the program's code from the first failed request, and with 255 if zhit itself fails
@@ -185,7 +187,29 @@ impl HasSettings for ClientArgs {
 impl ClientArgs {
     /// Whether `--local` answers with its default builtin.
     pub(super) const fn lacks_local_handler(&self) -> bool {
-        self.local && self.builtin.is_none() && self.handler.is_none()
+        self.local && self.builtin.is_none() && self.handler.is_none() && !self.calls.methods
+    }
+
+    /// Takes the server that `--local --methods` starts, whose command stands in place of the requests.
+    fn take_local_server(&mut self) -> Result<Option<Handler>, String> {
+        if !self.calls.methods {
+            return Ok(None);
+        }
+        match (self.local, worker::program(std::mem::take(&mut self.requests))?) {
+            (true, Some(program)) => {
+                // A client has no log, so the server's output goes straight to stderr.
+                let settings = ServerSettings {
+                    has_plain_output: true,
+                    ..ServerSettings::default()
+                };
+                Ok(Some(Handler::started(program, settings)))
+            }
+            (true, None) => Err("--local --methods needs a server: name its command after --".to_owned()),
+            (false, Some(_)) => {
+                Err("--methods takes no REQUEST; to start a server just to list it, add --local".to_owned())
+            }
+            (false, None) => Ok(None),
+        }
     }
 
     /// Whether the command closes a Hit by its ID, in which case the client does not open a Hit of its own.
@@ -229,6 +253,7 @@ pub(super) fn options(
     layout: &Layout,
 ) -> Result<Command, String> {
     args.check_flags_of_handler()?;
+    let (server, bindings) = (args.take_local_server()?, args.calls.bindings(args.format)?);
     let marks = args.settings.values.program.marks()?;
     if marks.is_some() && args.handler.is_none() {
         return Err(
@@ -285,7 +310,7 @@ pub(super) fn options(
         Input::Arguments(Vec::new())
     } else if let Some(record) = record {
         Input::Replay(record)
-    } else if let Some(call) = args.calls.into_call(&args.requests, &hit_use)? {
+    } else if let Some(call) = args.calls.into_call(&args.requests, &hit_use, bindings)? {
         Input::Call(Box::new(call))
     } else {
         plain_input(args.requests, args.lines, stdin_is_terminal)?
@@ -300,7 +325,7 @@ pub(super) fn options(
     let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,
-        (None, None) => Handler::default(),
+        (None, None) => server.unwrap_or_default(),
     };
     let mut settings = args.settings.values;
     settings.server.kill_memory = args.kill_memory;
@@ -317,7 +342,7 @@ pub(super) fn options(
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,
         others,
-        format: args.json.choose(Format::Json, args.format),
+        format: args.json.choose(Format::Json, args.format.of_replies()),
         progress: args.progress,
         widens_pipes: args.wide_pipes,
         hit_use,

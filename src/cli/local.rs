@@ -18,7 +18,8 @@ use crate::os::signals::Stop;
 use crate::runtime;
 use crate::runtime::RuntimeDir;
 use crate::term::exit::Failure;
-use crate::worker::{self, FixedOptions, ReloadableOptions, WorkerOptions};
+use crate::worker::handler::cannot_start_handler;
+use crate::worker::{self, FixedOptions, Foreground, ProgramDir, ReloadableOptions, WorkerOptions};
 
 /// Time for the handler to exit if the client is interrupted.
 const EXIT_WITHIN: Duration = Duration::from_secs(1);
@@ -89,6 +90,7 @@ fn run_in(
         },
         guests: BTreeSet::new(),
     };
+    let foreground = foreground_for(&worker_options)?;
     // The directory must exist before the client looks for the broker's socket in it.
     let dir = RuntimeDir::open(&place)?;
     let broker_context = context.clone();
@@ -99,16 +101,36 @@ fn run_in(
     })?;
     let worker_context = context.clone();
     let worker_place = place.clone();
+    let of_worker = foreground.clone();
     let worker = RoleThread::start("worker", stop, move |stop| {
         let open = |_: &_| RuntimeDir::open(&worker_place);
         let reread = || Ok(worker_options.clone());
-        worker::serve(&worker_options, None, open, reread, &worker_context, stop)
+        worker::serve(&worker_options, of_worker.as_ref(), open, reread, &worker_context, stop)
     })?;
     let run_client = || client::run(options, &context, &place, stop);
     let client_result = run_client();
     // If the broker or the worker failed, its error is the cause of the client's error.
-    let worker_result = worker.end_within(EXIT_WITHIN);
+    let worker_result = match foreground {
+        Some(foreground) => {
+            // A server may need its grace period to clean up.
+            foreground.begin_shutdown();
+            worker.end()
+        }
+        None => worker.end_within(EXIT_WITHIN),
+    };
     broker.end()?;
     worker_result?;
     client_result
+}
+
+/// As in `zhit serve`, a server gets one attempt to start. An ordinary worker would retry while the client waits.
+fn foreground_for(options: &WorkerOptions) -> Result<Option<Arc<Foreground>>, String> {
+    let handler = &options.reloadable.handler;
+    if !handler.is_started_server() {
+        return Ok(None);
+    }
+    if let Some(cause) = cannot_start_handler(&options.fixed, handler, &ProgramDir::inherited()) {
+        return Err(cause);
+    }
+    Ok(Some(Arc::new(Foreground::new(None, true, None, None))))
 }

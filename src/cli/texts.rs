@@ -122,6 +122,8 @@ Try a shell command without starting a worker
 zhit client --local --handler 'tr a-z A-Z' hello
 List the methods of the library that zhit serve offers on a socket
 zhit client --pool ./app.sock --methods
+Start a server just to generate a typed client for it
+zhit client --local --methods --format typescript -- ./server > app.mts
 Call a method with a text and a number
 zhit client --pool ./app.sock --call repeat text=ho times:=3
 Stream a file through a method

@@ -4,6 +4,7 @@
 mod arguments;
 mod arrays;
 mod batch;
+mod bindings;
 mod chunks;
 mod conversation;
 mod converter;
@@ -35,6 +36,7 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::session::Session;
 
 pub use self::arguments::{Arguments, Request};
+pub use self::bindings::Bindings;
 pub use self::conversation::{Call, Conversation, Download, Step};
 use self::converter::{Converter, Event};
 use self::destination::Destination;

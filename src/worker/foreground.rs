@@ -19,8 +19,8 @@ use crate::term::log::FOREGROUND;
 /// either, because the keeper enforces its own time limit.
 #[derive(Debug)]
 pub struct Foreground {
-    /// The address that callers connect to, for display.
-    address: String,
+    /// The address that callers connect to, for display. `zhit client --local` has none.
+    address: Option<String>,
     pub(super) is_private: bool,
     /// The servers restart when one of these files changes.
     pub(super) files: Option<Mutex<WatchedFiles>>,
@@ -33,7 +33,12 @@ pub struct Foreground {
 
 impl Foreground {
     /// Creates the state of a worker that is not ready yet. If `is_private`, the worker serves only its own host.
-    pub fn new(address: String, is_private: bool, files: Option<WatchedFiles>, for_keeper: Option<String>) -> Self {
+    pub fn new(
+        address: Option<String>,
+        is_private: bool,
+        files: Option<WatchedFiles>,
+        for_keeper: Option<String>,
+    ) -> Self {
         Self {
             address,
             is_private,
@@ -57,6 +62,12 @@ impl Foreground {
 
     pub(super) const fn is_python_pool(&self) -> bool {
         self.for_keeper.is_some()
+    }
+
+    /// The address, if a user has typed `zhit serve`. A keeper forwards the log to an application, whose user chose
+    /// neither the address nor the flags.
+    pub(super) fn typed_address(&self) -> Option<&str> {
+        self.address.as_deref().filter(|_| !self.is_python_pool())
     }
 
     /// Tells the broker whether `zhit reload --pool` may reach this private pool.
@@ -85,9 +96,8 @@ impl Foreground {
     /// Tells the user and the service manager that callers can connect.
     pub(super) fn report_ready(&self, options: &FixedOptions, handler: &Handler) {
         self.is_ready.store(true, Ordering::Release);
-        // A keeper forwards the log to an application, whose user did not choose this address.
-        if !self.is_python_pool() {
-            info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options, handler), options.pool);
+        if let Some(address) = self.typed_address() {
+            info!(target: FOREGROUND, "ready on {address} with {} (pool {})", handlers(options, handler), options.pool);
         }
         failed_start::forget_failures();
         notify::ready();

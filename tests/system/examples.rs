@@ -98,6 +98,10 @@ const LIBRARY: &str = "echo 'class Words:
     PYTHONPATH=$(realpath examples/../python) zhit serve --listen app.sock -- python3 -m zhit.host words:Words &
     zhit client --pool ./app.sock --wait 1m --methods >/dev/null";
 
+/// Writes ./server, which serves a Python class.
+const LIBRARY_PROGRAM: &str = "echo 'class Words: pass' > words.py
+    printf '#!/bin/sh\\nPYTHONPATH=%s exec python3 -m zhit.host words:Words\\n' $(realpath examples/../python) > server; chmod +x server";
+
 /// A pool whose server answers broadcasts.
 const MAPS: &str = "echo 'class Maps:
     @staticmethod
@@ -202,6 +206,11 @@ const CASES: &[Case] = &[
         "zhit client --pool ./app.sock --methods",
         LIBRARY,
         "repeat(text, times)\n",
+    ),
+    ends(
+        "zhit client --local --methods --format typescript -- ./server > app.mts",
+        LIBRARY_PROGRAM,
+        "",
     ),
     ends(
         "zhit client --pool ./app.sock --call repeat text=ho times:=3",

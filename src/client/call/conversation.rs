@@ -13,6 +13,7 @@ use zhit_core::protocol::{Moment, Status};
 
 use super::arguments::{Arguments, Request};
 use super::batch::Batch;
+use super::bindings::Bindings;
 use super::document::Value;
 use super::json::Json;
 use super::printing::{Printing, Stream};
@@ -40,6 +41,8 @@ pub struct Call {
     pub constructor: Option<Arguments>,
     /// `None` lists the methods.
     pub method: Option<String>,
+    /// Replaces the list of methods.
+    pub bindings: Option<Bindings>,
     /// The method's arguments.
     pub arguments: Arguments,
     /// The handle to call instead of the instance.
@@ -70,7 +73,7 @@ pub enum Step {
 #[derive(Debug)]
 enum Phase {
     Open { request: Request, then: Box<Self> },
-    List,
+    List(Option<Bindings>),
     Call,
     Next { generator: u64, batch: Option<Batch> },
     Close,
@@ -88,6 +91,8 @@ pub struct Conversation {
     /// What the replies have revealed about the instance.
     instance: Instance,
     empty: Empty,
+    /// Why a valid listing gave no source code.
+    unwritten: Option<String>,
 }
 
 impl Conversation {
@@ -95,7 +100,7 @@ impl Conversation {
     pub fn start(call: Call, format: Format) -> (Self, Step) {
         let (mut phase, mut keys) = match call.method {
             Some(method) => (Phase::Call, vec![("method", Json::text(method))]),
-            None => (Phase::List, action("list")),
+            None => (Phase::List(call.bindings), action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
         if matches!(phase, Phase::Call) && !call.closes {
@@ -103,7 +108,7 @@ impl Conversation {
         }
         if call.download.is_some() {
             keys.push(("accept", Json::Array(vec![Json::text("pieces")])));
-        } else if matches!(phase, Phase::List) && format == Format::Text {
+        } else if matches!(phase, Phase::List(_)) {
             keys.push(("accept", Json::Array(vec![Json::text("types")])));
         }
         let mut printing = Printing::new(format, call.download.as_ref());
@@ -124,6 +129,7 @@ impl Conversation {
             has_raised: false,
             instance: Instance::Absent,
             empty: call.empty,
+            unwritten: None,
         };
         (conversation, Step::Send(first))
     }
@@ -175,7 +181,11 @@ impl Conversation {
                 self.phase = *then;
                 return Ok(Step::Send(request));
             }
-            Phase::List => self.printing.message(Role::Signatures, message)?,
+            Phase::List(None) => self.printing.message(Role::Signatures, message)?,
+            Phase::List(Some(bindings)) => match bindings.write(&message) {
+                Ok(code) => self.printing.text(code),
+                Err(why) => self.unwritten = Some(why),
+            },
             Phase::Call => match generator_of(&message) {
                 Some(marker) => {
                     let generator = marker.get("v").and_then(Value::number);
@@ -238,9 +248,10 @@ impl Conversation {
         self.printing.failure(why);
     }
 
-    /// Says why the download must not be stored.
-    pub(super) const fn refusal(&self) -> Option<&'static str> {
-        self.printing.results.arrival.refusal(self.empty)
+    /// Says why the command fails although the server has answered, as when the download must not be stored.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        let download = self.printing.results.arrival.refusal(self.empty);
+        self.unwritten.as_deref().or(download)
     }
 
     pub(super) const fn instance(&self) -> Instance {

@@ -69,6 +69,10 @@ impl Printing {
         Ok(())
     }
 
+    pub(super) fn text(&mut self, text: Bytes) {
+        self.queue.push(Queued::Bytes(Stream::Stdout, text));
+    }
+
     /// Checks the whole message before queuing it, so that an invalid one prints nothing.
     pub(super) fn message(&mut self, role: Role, message: Message) -> Result<(), String> {
         let before = self.results;

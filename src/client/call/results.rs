@@ -167,7 +167,14 @@ impl Results {
     fn signatures(self, list: Value<'_>, line: Value<'_>, decoder: &mut Decoder<'_>) -> Result<(), String> {
         let signatures = list.items().ok_or("it does not list any methods")?;
         if self.format == Some(Format::Json) {
-            return self.value("value", list, decoder);
+            decoder.put(Token::Literal("{\"value\":"));
+            decoder.write(list, 0)?;
+            if let Some(types) = line.get("types") {
+                decoder.put(Token::Literal(",\"types\":"));
+                decoder.write(types, 0)?;
+            }
+            decoder.put(Token::Literal("}\n"));
+            return Ok(());
         }
         let mut types = Types::of(line);
         for signature in signatures {

@@ -1,16 +1,11 @@
 """The npm package under file tracers, bundlers and Jest, which each resolve its `exports` in their own way."""
 
-import fcntl
 import shutil
 
-import fixtures
 import pytest
-from support import LIBRARIES, cache
+from npm import install_client, installed
 
 pytestmark = pytest.mark.needs("node", "npm")
-
-VERSIONS = {"@vercel/nft": "1.11.23", "esbuild": "0.28.2", "jest": "29.7.0", "rollup": "4.71.1", "@rollup/plugin-node-resolve": "16.1.0"}
-INSTALL_SECONDS = 600
 
 ASK = 'Hit.with(process.env.ADDRESS, {}, (hit) => hit.ask("an echo"))'
 PRINT = f"{ASK}.then((reply) => console.log(String(reply)));"
@@ -26,18 +21,6 @@ require(tracer).nodeFileTrace([application], { conditions }).then(({ fileList })
 """
 
 
-def installed(site, tool):
-    """Returns the tool's folder in node_modules, and installs it if this is its first use."""
-    folder = cache(f"node-{tool.rpartition('/')[2]}-{VERSIONS[tool]}")
-    with fixtures.without_time_limit(), (folder / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (folder / "installed").exists():
-            options = ("--save-exact", "--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error")
-            site.run("npm", "install", "--prefix", folder, *options, f"{tool}@{VERSIONS[tool]}", seconds=INSTALL_SECONDS)
-            (folder / "installed").touch()
-    return folder / "node_modules" / tool
-
-
 @pytest.fixture(scope="module")
 def address(shared_site):
     shared_site.worker("--builtin", "echo")
@@ -50,9 +33,7 @@ def project(site, address):
     folder = site.write("project/package.json", "{}").parent
     for name, source in {**APPLICATIONS, "library.cjs": 'module.exports = require("zhit");'}.items():
         (folder / name).write_text(source)
-    package = folder / "node_modules/zhit"
-    package.mkdir(parents=True)
-    site.run("tar", "-C", package, "--strip-components=1", "-xf", site.run(LIBRARIES / "node/package", "out").strip())
+    install_client(site, folder)
     site.env["ADDRESS"] = address
     return folder
 

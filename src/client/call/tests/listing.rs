@@ -1,11 +1,14 @@
 //! `--methods`.
 
 use serde_json::json;
+use zhit_bindings::{Language, Options};
+use zhit_core::protocol::{Moment, Status};
 
-use super::{Call, Format, talk};
+use super::{Call, Conversation, Format, talk};
+use crate::client::call::Bindings;
 
 #[test]
-fn only_the_text_shows_the_types_of_python_methods() {
+fn the_text_merges_the_types_of_python_methods_and_json_adds_them() {
     let lines = [
         (
             "f(a, /, b=..., *rest, c, **more)",
@@ -32,15 +35,58 @@ fn only_the_text_shows_the_types_of_python_methods() {
     let classes =
         json!([{"name": "B", "bases": ["A"]}, {"name": "C", "bases": ["A"]}, {"name": "D", "bases": ["B", "C"]}]);
     let bare = lines.map(|(bare, _)| bare);
-    let list = |language: &str, format: Format| {
-        let reply = json!({"value": bare, "types": {"language": language, "methods": methods, "classes": classes}});
-        talk(Call::default(), format, &[format!("{reply}\n")]).unwrap()
+    let reply = |language: &str| {
+        let types = json!({"language": language, "methods": methods, "classes": classes});
+        format!("{{\"value\":{},\"types\":{types}}}\n", json!(bare))
     };
+    let list = |language: &str, format: Format| talk(Call::default(), format, &[reply(language)]).unwrap();
     let text = list("python", Format::Text);
     assert_eq!(text.requests, [r#"{"do":"list","accept":["types"]}"#]);
     assert_eq!(text.stdout.lines().collect::<Vec<_>>(), lines.map(|(_, typed)| typed));
     assert_eq!(list("c", Format::Text).stdout.lines().collect::<Vec<_>>(), bare);
     let json = list("python", Format::Json);
-    assert_eq!(json.requests, [r#"{"do":"list"}"#]);
-    assert_eq!(json.stdout, format!("{}\n", json!({"value": bare})));
+    assert_eq!(json.requests, text.requests);
+    assert_eq!(json.stdout, reply("python"));
+}
+
+#[test]
+fn json_has_no_types_if_the_server_sends_none() {
+    let reply = "{\"value\":[\"f()\"]}\n";
+    assert_eq!(talk(Call::default(), Format::Json, &[reply]).unwrap().stdout, reply);
+}
+
+fn generating() -> Call {
+    let options = Options {
+        package: None,
+        name: "Shop".to_owned(),
+        client: None,
+    };
+    let language = Language::TypeScript;
+    Call {
+        bindings: Some(Bindings { language, options }),
+        ..Call::default()
+    }
+}
+
+#[test]
+fn code_is_generated_from_decoded_types() {
+    let types = json!({"language": "python", "methods": [{"name": {"$": "str", "v": 0}, "result": "text"}]});
+    let reply = format!("{}\ngreet", json!({"value": [], "types": types, "buffers": [5]}));
+    let code = talk(generating(), Format::Text, &[reply]).unwrap().stdout;
+    let interface = "export interface Shop {\n  greet(options?: zhit.AskOptions): Promise<string>;\n}\n";
+    assert!(code.contains(interface), "{code}");
+}
+
+#[test]
+fn no_code_is_generated_without_valid_types() {
+    for (reply, why) in [
+        (json!({"value": ["f()"]}), "the server does not describe its types"),
+        (json!({"value": [], "types": 7}), "cannot read the server's types"),
+    ] {
+        let (mut conversation, _) = Conversation::start(generating(), Format::Text);
+        conversation.on_bytes(format!("{reply}\n").into()).unwrap();
+        conversation.on_end(Moment::ZERO, Status::Ok).unwrap();
+        conversation.print(&mut |_, bytes| panic!("printed {bytes:?}"));
+        assert!(conversation.refusal().unwrap().contains(why), "{reply}");
+    }
 }

@@ -40,9 +40,11 @@ impl Context {
         self.foreground.as_ref().is_some_and(|one| one.is_ready())
     }
 
-    /// Whether a Python pool started this worker, so that the user did not write its command line.
-    pub(super) fn is_python_pool(&self) -> bool {
-        self.foreground.as_ref().is_some_and(|one| one.is_python_pool())
+    /// Whether advice may name the flags of `zhit serve`.
+    pub(super) fn has_flags_of_serve(&self) -> bool {
+        self.foreground
+            .as_ref()
+            .is_some_and(|one| one.typed_address().is_some())
     }
 
     /// Whether a new version gets a single attempt to start instead of a trial. This applies to the first start of

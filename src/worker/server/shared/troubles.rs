@@ -155,7 +155,7 @@ impl State {
         }
         let failure = self.attempt.describe_failure(why, was_ready);
         let mut failure = explain(self.context.sandbox.as_ref(), failure);
-        if self.attempt.has_never_accepted && !was_ready && !self.context.is_python_pool() {
+        if self.attempt.has_never_accepted && !was_ready && self.context.has_flags_of_serve() {
             failure.push_str("; if it is not a server, but reads stdin and writes stdout, use --per-request -- CMD");
         }
         self.attempt.failure = Some(failure.clone());

@@ -1,0 +1,13 @@
+// Was generated and compiled for the class Before of shop.py, and calls the class After at $ADDRESS.
+
+import assert from "node:assert/strict";
+import { Instance } from "zhit";
+import { Release } from "./release.mjs";
+
+await Instance.with(process.env["ADDRESS"]!, [], {}, async (instance) => {
+  const release = Release.of(instance);
+  assert.equal(await release.move({ a: 7, b: 2 }), 5);
+  await assert.rejects(release.move_positional({ a: 7, b: 2 }), /its parameter a has moved from position 1 to 2/);
+  await assert.rejects(release.rename_parameter({ old: 1 }), /unexpected keyword argument 'old'/);
+  await assert.rejects(release.old_name(), /the class has no such method/);
+});

@@ -1,0 +1,149 @@
+"""A class with each type that Python can declare. Each method that echoes a value also keeps its `repr`."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, BinaryIO, NamedTuple, Optional, TypedDict, Union
+from uuid import UUID
+
+
+class Size(enum.Enum):
+    SMALL = "s"
+    LARGE = "l"
+
+
+class Right(enum.Flag):
+    READ = 1
+    WRITE = 2
+
+
+class Point(NamedTuple):
+    x: float
+    y: float
+
+
+class Label(TypedDict):
+    text: str
+
+
+@dataclass
+class Item:
+    price: Decimal
+    size: Size
+    rights: Right
+    place: Optional[Point]  # noqa: UP045 (the server evaluates this, even on Python 3.9)
+    label: Label
+    parts: list[Item]
+
+
+@dataclass
+class Misc:
+    day: date
+    hour: time
+    aware: datetime
+    naive: datetime
+    span: timedelta
+    key: UUID
+    file: Path
+    raw: Union[str, bytes]  # noqa: UP007
+    pairs: set[tuple[int, float]]
+    by_number: dict[int, float]
+    by_name: dict[str, Decimal]
+
+
+class Cart:
+    def total(self) -> int:
+        return 3
+
+
+class Basket(Cart):
+    def total(self, currency: str) -> str:  # type: ignore[override]
+        return f"3 {currency}"
+
+
+class Shop:
+    handles = (Cart, Basket)
+    _seen = ""
+
+    def _echo(self, value: Any) -> Any:
+        self._seen = repr(value)
+        return value
+
+    def seen(self) -> str:
+        return self._seen
+
+    def item(self, value: Item) -> Item:
+        return self._echo(value)
+
+    def misc(self, value: Misc) -> Misc:
+        return self._echo(value)
+
+    def by_number(self, value: dict[int, str]) -> dict[int, str]:
+        return self._echo(value)
+
+    def integer(self, value: int) -> int:
+        return self._echo(value)
+
+    def real(self, value: float) -> float:
+        return self._echo(value)
+
+    def untyped(self, value):  # type: ignore[no-untyped-def]
+        return self._echo(value)
+
+    def as_float(self, value: object) -> float:
+        return self._echo(value)
+
+    def as_items(self, value: list[object]) -> Iterator[Size]:
+        yield from self._echo(value)
+
+    def mixed(self, a: int = 1, b: int = 2, /, c: int = 3, *rest: object, d: Optional[int] = 4, key: str = "hunter2") -> str:  # noqa: UP045
+        return repr((a, b, c, rest, d))
+
+    def cart(self) -> Cart:
+        return Cart()
+
+    def basket(self) -> Basket:
+        return Basket()
+
+    def total_of(self, cart: Cart) -> int:
+        return cart.total()
+
+    def upper(self, source: BinaryIO) -> Generator[bytes, None, int]:
+        yield source.read().upper()
+        return 7
+
+    def chunks(self) -> Iterator[bytes]:
+        yield from (b"a", b"b")
+
+
+class Before:
+    def move(self, a: int, b: int) -> int:
+        return a - b
+
+    def move_positional(self, a: int, b: int, /) -> int:
+        return a - b
+
+    def rename_parameter(self, old: int = 0) -> int:
+        return old
+
+    def old_name(self) -> None:
+        pass
+
+
+class After:
+    def move(self, b: int, a: int) -> int:
+        return a - b
+
+    def move_positional(self, b: int, a: int, /) -> int:
+        return a - b
+
+    def rename_parameter(self, new: int = 0) -> int:
+        return new
+
+    def new_name(self) -> None:
+        pass
