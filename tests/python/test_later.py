@@ -5,22 +5,27 @@ import asyncio
 import contextlib
 import copy
 import io
+import itertools
 import json
 import operator
 import os
 import pickle
 import re
+import select
 import shutil
+import socket
 import sqlite3
 import sys
+import threading
 import types
 from pathlib import Path
+from unittest import mock
 
 import fixtures
 import pytest
 import zhit
 from pools import IN_PROCESS, host
-from support import ROOT, eventually, limits
+from support import ROOT, eventually, free_port, limits
 
 EVERYWHERE = pytest.mark.modes("program", "in_process", "children")
 WITH_SERVERS = pytest.mark.modes("program", "children")
@@ -140,6 +145,26 @@ def test_a_crash_commits_nothing(pool, mode, way):
     assert mode == "children" or re.search(r"(in|during) (the (method|call) )?crash", str(raised.value)), raised.value
 
 
+@WITH_SERVERS
+def test_a_missed_deadline_commits_nothing_in_a_pool_that_runs_by_itself(pool):
+    for seconds in limits(0.25):
+        with pytest.raises(zhit.Timeout), pool.options(timeout=seconds).later() as shop:
+            shop.cart().put("tea")
+            shop.dawdle()
+        if os.path.exists("dawdling"):
+            break
+    with pool.later():  # This waits for the only slot.
+        pass
+    assert sales() == []
+
+
+def test_calls_may_have_run_if_the_server_cannot_build_its_reply(ledger, monkeypatch):
+    monkeypatch.setattr("zhit._serve.together.Calls._add_piece", mock.Mock(side_effect=[None, MemoryError]))
+    with pytest.raises(MemoryError), zhit.Pool(ledger.Shop, in_process=True).later() as shop:
+        echo = shop.echo(1)
+    assert fate(echo) == "may have run"
+
+
 @pytest.mark.parametrize("is_last", [False, True])
 def test_a_missed_deadline_commits_nothing(ledger, shared_here, events, is_last):
     """The method returns normally, and the server has the time to go on."""
@@ -192,7 +217,7 @@ def test_the_errors_of_the_constructor_and_of_exit_are_raised(pool, ledger):
     assert zhit.result(echo) == 1
     with pytest.raises(ledger.SoldOut) as raised, pool.later("bankrupt") as shop:
         shop.sell_out()
-    assert raised.value.__notes__ == ["zhit: closing the instance failed too: OverflowError('no money')"]
+    assert raised.value.__notes__ == ["zhit: closing the instance failed too: OverflowError: no money"]
 
 
 @pytest.mark.parametrize("way", ["blocking", "asyncio"])
@@ -299,11 +324,42 @@ def test_logs_and_warnings_are_forwarded(pool, caplog):
     assert zhit.result(filled) == b"\3" * 100_000
 
 
-def test_the_replies_of_a_sandbox_are_checked(ledger):
-    with zhit.Pool(ledger.Shop, in_process=True, sandbox=True) as pool, pytest.raises(LookupError) as raised, pool.later() as shop:
-        made = sell(shop)
-        shop.sell_out()
-    assert (type(raised.value), zhit.result(made[2])) == (LookupError, [3.0, 0])
+def test_the_replies_of_a_sandbox_are_checked_and_share_their_limit(ledger):
+    with zhit.Pool(ledger.Shop, sandbox=zhit.Sandbox(max_reply=250_000), wait=60) as pool:
+        with pytest.raises(LookupError) as raised, pool.later() as shop:
+            made = [sell(shop)[2], shop.fill(1)]
+            shop.sell_out()
+        assert (type(raised.value), list(map(zhit.result, made))) == (LookupError, [[3.0, 0], b"\1" * 100_000])
+        with pytest.raises(ValueError, match="max_reply"), pool.later() as shop:
+            made = [shop.fill(byte) for byte in range(3)]
+        assert fate(made[0]) == "may have run"
+
+
+@pytest.mark.parametrize("way", ["blocking", "asyncio"])
+def test_a_block_takes_two_round_trips_on_a_kept_connection(site, ledger, way):
+    shutil.copy(ledger.__file__, site.folder)
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "ledger:Shop")
+    site.listener("--wait", "60s", address=f"127.0.0.1:{(port := free_port())}")
+    turns = []
+
+    def relay():
+        with proxy.accept()[0] as caller, socket.create_connection(("127.0.0.1", port)) as listener:
+            proxy.close()  # A second connection fails.
+            while data := (source := select.select([caller, listener], [], [])[0][0]).recv(1 << 16):
+                turns.append("caller" if source is caller else "listener")
+                (listener if source is caller else caller).sendall(data)
+
+    async def page():
+        async with pool.later() as shop:
+            sell(shop)
+
+    with socket.create_server(("127.0.0.1", 0)) as proxy, contextlib.closing(asyncio.new_event_loop()) as loop:
+        threading.Thread(target=relay, daemon=True).start()
+        pool = zhit.Pool(ledger.Shop, address=f"tcp://127.0.0.1:{proxy.getsockname()[1]}", keep_connection=True)
+        for _ in range(2):
+            turns.clear()
+            run(way, pool.later(), sell) if way == "blocking" else loop.run_until_complete(page())
+    assert [side for side, _ in itertools.groupby(turns)].count("listener") == 2
 
 
 def test_a_record_can_be_replayed_and_lacks_the_key(ledger, shared_here):

@@ -45,17 +45,20 @@ class Outcome:
 
     def take(self, whole: bytes, notes: Notes, decode: Callable[[Source], Reply]) -> None:
         """Raises the first error. `decode` raises the exception in a reply."""
-        *replies, final = _split(whole, notes)
+        *replies, final = _split(whole, self._count, notes)
         last = replies[-1] if replies else None
         has_failed = last is not None and not (type(last) is bytes and last.startswith(b'{"value":')) and "error" in read(last)[0]
         closing = None if final == b'{"value":null,"ran":%d}\n' % len(replies) else _final_error(final, decode)
-        if len(replies) > self._count or (len(replies) < self._count and not has_failed and (closing is None or replies)):
+        if len(replies) < self._count and not has_failed and (closing is None or replies):
             raise ValueError(f"cannot read the reply: it answers {len(replies)} of {self._count} calls")
         self._replies, self._decode, self.may_have_run = replies, decode, False
         if last is not None and has_failed:
             error = self._errors[len(replies) - 1] = _error_in(last, decode)
             if closing is not None:
-                dict_of(error)["__notes__"] = [*failures.notes_of(error), f"zhit: closing the instance failed too: {closing!r}"]
+                dict_of(error)["__notes__"] = [
+                    *failures.notes_of(error),
+                    f"zhit: closing the instance failed too: {failures.summary(closing)}",
+                ]
             raise error
         if closing is not None:
             raise closing
@@ -77,10 +80,11 @@ class Outcome:
         return self._values[index]
 
 
-def _split(whole: bytes, notes: Notes) -> list[Source]:
-    """Returns each piece, and then the final message."""
-    messages, at = [], 0
-    while line := _piece_line(whole, at):
+def _split(whole: bytes, count: int, notes: Notes) -> list[Source]:
+    """Returns up to `count` pieces, and then the final message."""
+    messages: list[Source] = []
+    at = 0
+    while len(messages) < count and (line := _piece_line(whole, at)):
         start = line.end()
         at = start + int(line[1])
         messages.append(whole[start:at] if at - start <= JOIN_BYTES else _long(whole, start, at, notes))

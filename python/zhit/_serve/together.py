@@ -30,7 +30,7 @@ class Calls:
     def run(self, messages: list[io.BytesIO], run: Run) -> None:
         """Stops at the first error or cancellation. Empties `messages`, so that each is freed after its call."""
         messages.reverse()
-        while not self._failure:
+        while self._failure is None:
             if (thread.caller or thread.connection) and cancelled():  # This also turns the reply into a failure with code 125.
                 self._failure = Lost("the caller stopped waiting before the end of its block")
             elif not messages:

@@ -10,7 +10,9 @@ import zhit
 
 
 class SoldOut(LookupError):
-    pass
+    def __len__(self):
+        """Makes it false, like an exception that lists no details."""
+        return 0
 
 
 class Cart:
