@@ -237,8 +237,8 @@ impl Description {
         method.sends_pieces || (self.server == Server::Python && may_yield_bytes)
     }
 
-    /// Whether `later` offers a method. Its one request has no room for uploads, downloads or generators, and it reports
-    /// no progress.
+    /// Whether `later` offers a method. Its one request has no room for uploads, downloads or generators, and it
+    /// reports no progress.
     pub fn can_run_later(&self, method: &Method) -> bool {
         method.upload().is_none()
             && !method.sends_pieces

@@ -1,7 +1,8 @@
 //! Writes the overloads of one method.
 //!
 //! The *main* overload takes the required arguments, the stream of a download and the optional arguments. The others
-//! omit the optional arguments or add a `Control`. In the interface they call the main one, so a fake overrides only that.
+//! omit the optional arguments or add a `Control`. In the interface they call the main one, so a fake overrides only
+//! that.
 
 use super::code::{Code, quote, quote_all, variables};
 use super::slots::Slot;

@@ -114,7 +114,8 @@ impl<'a> Slots<'a> {
         found
     }
 
-    /// Returns the owner's methods, and those that it could inherit from several bases, which Java would find ambiguous.
+    /// Returns the owner's methods, and those that it could inherit from several bases, which Java would find
+    /// ambiguous.
     pub(super) fn declared_by(&self, owner: Option<usize>) -> Vec<Slot<'a>> {
         let is_ambiguous = |name: &str| {
             owner.is_some_and(|class| {

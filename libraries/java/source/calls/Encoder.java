@@ -105,6 +105,8 @@ private static final class Encoder {
             integer(value instanceof Long ? BigInteger.valueOf((Long) value) : (BigInteger) value);
         } else if (value instanceof Double || value instanceof Float) {
             real(((Number) value).doubleValue());
+        } else if (value instanceof Struct) {
+            ((Struct) value).writeTo(this, depth);
         } else if (value instanceof CharSequence || value instanceof Character) {
             text(value.toString());
         } else if (value.getClass().isArray()) {
@@ -116,7 +118,13 @@ private static final class Encoder {
             list((Collection<?>) value, depth);
         } else if (value instanceof Map) {
             map((Map<?, ?>) value, depth);
-        } else if (value instanceof Handle) {
+        } else {
+            other(value, depth);
+        }
+    }
+
+    private void other(Object value, int depth) {
+        if (value instanceof Handle) {
             marker("handle").line.append(((Handle) value).reference.numberFor(owner)).append('}');
         } else if (value instanceof Later) {
             marker("result").line.append(((Later) value).indexFor(owner)).append('}');

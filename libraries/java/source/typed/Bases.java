@@ -57,6 +57,14 @@ public abstract static class Struct implements Sendable {
         return layout == null ? new Tuple(Arrays.asList(fieldValues())) : layout.pack(fieldValues());
     }
 
+    private void writeTo(Encoder encoder, int depth) {
+        if (layout != null && layout.isPlain) {
+            layout.writePlainly(encoder, fieldValues(), depth);
+        } else {
+            encoder.value(toZhit(), depth);
+        }
+    }
+
     @Override
     public boolean equals(Object other) {
         return other != null && other.getClass() == getClass() && Arrays.deepEquals(fieldValues(), ((Struct) other).fieldValues());
@@ -129,7 +137,8 @@ public abstract static class Optionals {
 
     @Override
     public boolean equals(Object other) {
-        return other != null && other.getClass() == getClass() && values.equals(((Optionals) other).values) && more.equals(((Optionals) other).more);
+        return other != null && other.getClass() == getClass()
+                && values.equals(((Optionals) other).values) && more.equals(((Optionals) other).more);
     }
 
     @Override

@@ -104,7 +104,8 @@ public static class Codec<T> {
      * @return the codec
      */
     public static <T> Codec<T> tuple(Function<Fields, T> create, Codec<?>... items) {
-        return new Codec<>(Columns.class, value -> create.apply(Containers.readTuple(value, items)), value -> Containers.writeTuple(value, items));
+        return new Codec<>(Columns.class, value -> create.apply(Containers.readTuple(value, items)),
+                value -> Containers.writeTuple(value, items));
     }
 
     /**

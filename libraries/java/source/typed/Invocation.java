@@ -24,7 +24,8 @@ public static final class Invocation {
      * @return the exception
      */
     public static UnsupportedOperationException unimplemented(Object fake, String method) {
-        return new UnsupportedOperationException("cannot call " + method + ": " + fake.getClass().getName() + " does not implement it; override it");
+        return new UnsupportedOperationException("cannot call " + method + ": " + fake.getClass().getName()
+                + " does not implement it; override it");
     }
 
     /**
@@ -166,7 +167,8 @@ public static final class Invocation {
 
     private Object withoutGap(Object positional) {
         if (gap != null) {
-            throw new IllegalArgumentException("cannot call " + method + ": " + gap + " is not set, but a later positional argument is; set it too");
+            throw new IllegalArgumentException("cannot call " + method + ": " + gap
+                    + " is not set, but a later positional argument is; set it too");
         }
         return positional;
     }

@@ -22,6 +22,7 @@ public static final class Fields {
 /** The codec of a generated record. */
 private static final class Layout<T> extends Codec<T> {
     private final String marker; // Null for a plain object.
+    private final boolean isPlain; // Whether it is a JSON object without a marker.
     private final Map<String, String> details;
     private final Function<Fields, T> create;
     private final List<String> names;
@@ -31,6 +32,7 @@ private static final class Layout<T> extends Codec<T> {
     Layout(String marker, String pythonClass, Function<Fields, T> create, List<String> names, Supplier<List<Codec<?>>> codecs) {
         super(Columns.class, null, null);
         this.marker = marker;
+        this.isPlain = marker == null && !names.contains("$");
         this.details = marker == null ? Map.of() : Map.of("class", pythonClass);
         this.create = create;
         this.names = names;
@@ -87,6 +89,16 @@ private static final class Layout<T> extends Codec<T> {
             fields.put(names.get(i), codecs[i].send(values[i]));
         }
         return marker == null ? fields : new Value(marker, fields, details);
+    }
+
+    /** Writes the same as {@link #pack} would give, without building a map. */
+    void writePlainly(Encoder encoder, Object[] values, int depth) {
+        Codec<?>[] codecs = codecs();
+        encoder.line.append('{');
+        for (int i = 0; i < codecs.length; i++) {
+            encoder.key(names.get(i)).value(codecs[i].send(values[i]), depth + 1);
+        }
+        encoder.line.append('}');
     }
 
     /** A field of the type `T?` may be missing, unless an unknown field suggests that it has been renamed. */
