@@ -86,6 +86,13 @@ def java(main: str, source: Word = "") -> list[str]:
     return ["java", *JVM, "-ea", "-cp", path, main]
 
 
+def strict_java(files: dict[str, str]) -> list[str]:
+    """Compiles these files for Java 11 with all warnings, beside the client. Returns a command that still needs its main class."""
+    *command, path, _ = java("")
+    javac = ["javac", *(f"-J{flag}" for flag in JVM), "--release", "11", "-Xlint:all", "-Werror", "-proc:none", "-encoding", "UTF-8"]
+    return [*command, f"{path}:{_build([*javac, '-d', '.', '-cp', path, *sorted(files)], [], dict(sorted(files.items())))}"]
+
+
 def dotnet(main: str, runtime: str = "dotnet") -> list[Word]:
     """Returns the command for a class in dotnet/*.cs, or for Zhit. The runtime is "dotnet" or "mono"."""
     sources = sorted(TESTS.glob("dotnet/*.cs"))

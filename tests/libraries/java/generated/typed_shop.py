@@ -1,0 +1,146 @@
+"""A class with each type that annotations can declare, and a later release of it."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import decimal
+import enum
+import pathlib
+import uuid
+from collections.abc import Iterator
+from typing import Any, NamedTuple, TypedDict
+
+Color = enum.Enum("Color", {"DARK_RED": "r", "green": "g"})
+Level = enum.IntEnum("Level", {"LOW": 1, "HIGH": 2, "TOP": 2})
+Right = enum.IntFlag("Right", {"READ": 1, "WRITE": 2, "RUN": 4, "EDIT": 3})
+
+
+class Span(NamedTuple):
+    start: float
+    page_count: int
+
+
+class Label(TypedDict):
+    text: str
+
+
+@dataclasses.dataclass
+class Task:
+    color: Color
+    spans: list[Span]
+    label: Label
+    rights: Right
+    size: int | None
+
+
+@dataclasses.dataclass
+class Tree:
+    branches: list[Tree] | None
+
+
+class Shape:
+    def size(self, unit: str = "m") -> str:
+        return unit
+
+    def copy(self) -> Shape:
+        return Shape()
+
+
+class Colored:
+    def copy(self) -> str:
+        return "colored"
+
+    def color(self) -> Color:
+        return Color.green
+
+
+class Circle(Shape, Colored):
+    def size(self, factor: int) -> int:
+        return 2 * factor
+
+    def copy(self) -> Circle:
+        return Circle()
+
+    def close(self) -> str:
+        return "closed"
+
+
+class First:
+    handles = (Circle, Shape, Colored)
+
+    def __init__(self, name: str = "") -> None:
+        self._name = name
+
+    def name(self) -> str:
+        return self._name
+
+    def show(self, value: Any) -> str:
+        return repr(value)
+
+    def task(self, task: Task) -> tuple[Task, str]:
+        return task, repr(task)
+
+    def trees(self, trees: list[Tree]) -> list[Tree]:
+        return [Tree(trees)]
+
+    def level(self, level: Level) -> Level:
+        return Level(3 - level.value)
+
+    def rights(self, number: int) -> Right:
+        return Right(number)
+
+    def times(self, day: datetime.date, at: datetime.time, span: datetime.timedelta) -> tuple[datetime.datetime, datetime.time]:
+        return datetime.datetime.combine(day, at) + span, at
+
+    def moment(self, moment: datetime.datetime) -> tuple[datetime.datetime, float]:
+        return moment, moment.timestamp()
+
+    def others(self, prices: dict[int, decimal.Decimal], ids: set[uuid.UUID], paths: list[pathlib.Path]) -> tuple[str, pathlib.Path]:
+        return repr((prices, ids)), paths[0].parent
+
+    def join(self, a: str, b: str = "b", /, c: str | None = "c", *more: str, end: str = ".") -> str:
+        return f"{a} {b} {c} {more}{end}"
+
+    def power(self, exponent: int) -> int:
+        return 2**exponent
+
+    def shapes(self) -> list[Shape]:
+        return [Shape(), Circle()]
+
+    def circle(self) -> Circle:
+        return Circle()
+
+    def kinds(self, shapes: list[Shape], last: Shape | None = None) -> list[str]:
+        return [type(shape).__name__ for shape in (*shapes, last)]
+
+    def spans(self, count: int) -> Iterator[Span]:
+        yield from (Span(0.5, number) for number in range(count))
+
+    def subtract(self, a: int, b: int) -> int:
+        return a - b
+
+    def divide(self, a: int, b: int, /) -> int:
+        return a // b
+
+    def negate(self, a: int) -> int:
+        return -a
+
+    def total(self) -> int:
+        return 1
+
+
+class Second:
+    """Moves the parameters of two methods, and renames a parameter and a method."""
+
+    def subtract(self, b: int, a: int) -> int:
+        return a - b
+
+    def divide(self, b: int, a: int, /) -> int:
+        return a // b
+
+    def negate(self, number: int) -> int:
+        return -number
+
+    def grand_total(self) -> int:
+        return 1
