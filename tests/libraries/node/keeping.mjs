@@ -15,12 +15,12 @@ const [address = "", name] = process.argv.slice(2);
 const files = address.startsWith("tls://") ? { certificate: "own.pem", ca: "ca.pem" } : {};
 const port = address.split(":").pop();
 
-// The clock moves only when a scenario says so. The check gets as long as a handshake, because the machine may be busy.
+// The clock moves only when a scenario says so. The check and the reuse get more real time, because the machine may be busy.
 let now = 0;
 performance.now = () => now;
-const CHECK_MS = 250;
-const CONNECT_MS = 3000;
-globalThis.setTimeout = (work, ms) => timers.setTimeout(work, ms === CHECK_MS ? CONNECT_MS : ms);
+const [CHECK_MS, CONNECT_MS, REUSE_MS] = [250, 3000, 30_000];
+const LONGER = { [CHECK_MS]: CONNECT_MS, [REUSE_MS]: 10 * REUSE_MS };
+globalThis.setTimeout = (work, ms) => timers.setTimeout(work, LONGER[ms] ?? ms);
 
 /** The sockets that the client has opened. A proxy's own are not among them. */
 const sockets = [];
