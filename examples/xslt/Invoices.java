@@ -51,7 +51,7 @@ final class Invoices extends HttpServlet {
     private int tryTransform(Path order, Path invoice) {
         try (var xslt = Files.newInputStream(Path.of("invoice.xsl")); var xml = Files.newInputStream(order);
                 var result = Files.newOutputStream(invoice); var hit = library.connect()) {
-            hit.call(Zhit.Handle.class, "compile", xslt).call("apply", xml, new Zhit.Into(result));
+            Xslt.of(hit).compile(xslt).apply(xml, result); // Closing the Hit frees the stylesheet.
             return 200;
         } catch (IOException error) {
             log("cannot make an invoice: " + error.getMessage());
