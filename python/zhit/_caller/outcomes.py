@@ -20,7 +20,7 @@ _piece_line = re.compile(rb'\{ *"piece" *: *(\d{1,18}) *\}\n').match
 
 
 class Outcome:
-    """A result is decoded when it is first read, because most blocks read only a few. As a context manager, this records the Hit's error."""
+    """A result is decoded when it is first read, because most blocks read only a few. As a context manager, this notes the error."""
 
     __slots__ = ("_cause", "_count", "_decode", "_errors", "_lock", "_replies", "_values", "calls", "may_have_run")
 
