@@ -105,7 +105,7 @@ public static class Codec<T> {
      */
     public static <T> Codec<T> tuple(Function<Fields, T> create, Codec<?>... items) {
         return new Codec<>(Columns.class, value -> create.apply(Containers.readTuple(value, items)),
-                value -> Containers.writeTuple(value, items));
+            value -> Containers.writeTuple(value, items));
     }
 
     /**
