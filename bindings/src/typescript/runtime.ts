@@ -294,7 +294,9 @@ function $writeOptional(write: $Writer): $Writer {
 function $writeInteger(value: unknown): unknown {
   if (typeof value !== "number") return value;
   if (Number.isSafeInteger(value)) return value + 0; // Turns -0 into 0.
-  throw new TypeError(`cannot send ${value} as an integer: it has a fraction or more than 53 bits; round it, or use a bigint`);
+  throw new TypeError(
+    `cannot send ${value} as an integer: it has a fraction or more than 53 bits; round it, or use a bigint`,
+  );
 }
 
 /** Python would get a whole number as an int. */

@@ -78,7 +78,7 @@ def test_the_options_name_the_interface_the_package_and_the_client(local):
 
 
 def test_a_server_without_types_gives_no_code(site):
-    site.worker("--handler", """echo '{"value":["f()"]}'""")
+    site.worker("--", "sh", "-c", """cat >/dev/null; echo '{"value":["f()"]}'""")
     Client(site, "--methods").fails("--format", "typescript", says=("cannot generate code: the server does not describe its types",))
 
 

@@ -23,6 +23,12 @@ const shop = Shop.of(await Instance.open("shop.sock"));
 // @ts-expect-error The editor knows the parameters.
 await shop.integer({ valeu: 1 });
 """
+STALE_FLAGS = """
+import { Instance } from "zhit";
+import { Native } from "./stale.mjs";
+
+await Instance.with(process.argv[2], [], {}, (instance) => Native.of(instance).mode({ value: 1 })).catch(console.log);
+"""
 
 
 def host(name: str) -> list[Word]:
@@ -74,6 +80,13 @@ def test_a_server_with_the_headers_of_the_previous_release_gives_the_same_module
     site.run("node", "native.test.mjs", env={"ADDRESS": serve(site, "old", server), "IS_OLD": "1"})
 
 
+def test_a_cpp_server_refuses_flags_whose_bits_have_changed(site):
+    site.write("stale.mjs", (site.folder / "native.mjs").read_text().replace('["write", BigInt("2")]', '["write", BigInt("1")]'))
+    address = serve(site, "flags", fixtures.c(FILES / "native.cpp"))
+    assert "combines write, which is 2 in the server" in site.run("node", site.write("flags.mjs", STALE_FLAGS), address)
+
+
+@pytest.mark.needs("module numpy")
 def test_the_types_of_a_python_class_are_true(site):
     site.run("node", "shop.test.mjs", env={"ADDRESS": serve(site, "shop", *host("shop:Shop"))})
     assert "hunter2" not in (site.folder / "shop.mts").read_text()

@@ -14,7 +14,7 @@ RUNTIME = Path(__file__).parents[4] / "bindings/src/typescript/runtime.ts"
 WORDS = sorted({*re.findall(r"\b[A-Z]\w+", RUNTIME.read_text()), "Promise", "Partial", "ReadonlyMap", "Float64Array", "Hostile"})
 CLASSES = [*WORDS, *map(str.lower, WORDS), "LaterHostile", *TEXTS]
 
-Fields = TypedDict("Fields", dict.fromkeys([*TEXTS, *SPECIAL, "__proto__"], float))  # type: ignore[misc]  # noqa: UP013
+Fields = TypedDict("Fields", dict.fromkeys([*TEXTS, *SPECIAL, "__proto__"], float))  # type: ignore[misc]
 Member = enum.Enum("Member", [*TEXTS, *SPECIAL])  # type: ignore[misc]
 Bits = enum.Flag("Bits", [*TEXTS, *SPECIAL])  # type: ignore[misc]
 

@@ -6,8 +6,8 @@
 #include <ostream>
 #include <set>
 
-enum class Color { red, green };
-enum class Mode { read = 1, write = 2 };
+enum class Color : uint8_t { red, green, unlisted = 7 };
+enum class Mode : uint8_t { read = 1, write = 2 };
 enum class Wide : int64_t { low = 1, high = int64_t{1} << 60 };
 struct Word {
     std::string text;
@@ -47,11 +47,11 @@ static void bind_values(zhit::server &server) {
     server.function("wide(value)", echo<Wide>);
     server.function("time(value)", echo<std::chrono::system_clock::time_point>);
     server.function("span(value)", echo<std::chrono::microseconds>);
-    server.function("unlisted()", [] { return static_cast<Color>(7); });
+    server.function("unlisted()", [] { return Color::unlisted; });
     server.function("no_text()", []() -> const char * { return nullptr; });
 }
 
-int main() {
+int main() try {
     zhit::server server;
     bind_values(server);
     server.exception<std::out_of_range>("NoSuchPage");
@@ -71,4 +71,6 @@ int main() {
         }
     });
     return server.serve();
+} catch (...) {
+    return 1;
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { PassThrough, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import test from "node:test";
-import { Instance, Raised } from "zhit";
+import { Hit, Instance, Raised } from "zhit";
 import { handleOf, Mode, Native, NativeErrors, Opaque, Shape, Square, Wide, type Word } from "./native.mjs";
 
 const address = process.env["ADDRESS"]!;
@@ -86,6 +86,17 @@ check("generators, streams, progress, signals and errors work", async (native) =
   const waiting = native.wait({ signal: stop.signal, onProgress: ({ text }) => stop.abort(new Error(text)) });
   await assert.rejects(waiting, /half/);
   await assert.rejects(native.fail(), (error) => error instanceof Raised && error.is(NativeErrors.NoSuchPage));
+});
+
+test("a later web request restores a typed handle", async () => {
+  const hit = new Hit(address, { ttl: "1m" });
+  const first = await Instance.connect(hit);
+  const saved = handleOf((await Native.of(first).shape())!).save();
+  await first.close();
+  const second = await Instance.connect(new Hit(address, { hit: hit.key }));
+  const square = Square.of(second.restore(saved));
+  assert.deepEqual([await square.save(), await Native.of(second).count({ shapes: [square] })], ["saved", 1]);
+  await second.close();
 });
 
 test("later returns typed placeholders", async () => {

@@ -10,7 +10,12 @@ import { Cart, Right, Shop, type Item, type Misc } from "./shop.mjs";
 const address = process.env["ADDRESS"]!;
 
 function check(name: string, work: (shop: Shop) => Promise<void>) {
-  test(name, () => Instance.with(address, [], {}, (instance) => work(Shop.of(instance))));
+  for (const start of ["open", "connect"] as const) {
+    test(`${name}, after ${start}`, async () => {
+      const instance = await Instance[start](address);
+      await work(Shop.of(instance)).finally(() => instance.close());
+    });
+  }
 }
 
 const label = { text: "tea" };
@@ -56,6 +61,8 @@ check("an int stays an int, and a float a float", async (shop) => {
   assert.equal(await shop.integer({ value: 2n ** 80n }), 2n ** 80n);
   await assert.rejects(shop.integer({ value: 1.5 }), /cannot send 1.5 as an integer/);
   assert.equal(await shop.as_float({ value: 2n ** 60n }), 2 ** 60);
+  const half = new Value("npscalar", Float64Array.of(0.5), { dtype: "<f8", shape: [] });
+  assert.equal(await shop.as_float({ value: half }), 0.5);
 });
 
 check("a result that contradicts its annotation throws", async (shop) => {
