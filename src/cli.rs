@@ -298,8 +298,8 @@ enum CommandArgs {
     /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files.
     /// No zhit process exits, no running Hit is interrupted, and private pools reload only if --pool names them.
     ///
-    /// zhit prints each process's outcome; see docs/trials.md for how new servers take over. The exit code is 3 if a
-    /// process refuses the reload or exceeds --wait, which stops the rollout.
+    /// zhit prints each process's outcome; see docs/failures.md#trials for how new servers take over. The exit code is
+    /// 3 if a process refuses the reload or exceeds --wait, which stops the rollout.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///

@@ -50,7 +50,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .details(
                 "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. When an exiting \
                  worker's grace ends, a request's program or a broadcast's command that is still running receives SIGTERM, and \
-                 SIGKILL half a second later. docs/time-limits.md lists the other uses of this period.",
+                 SIGKILL half a second later. docs/failures.md lists the other time limits.",
             ),
         GROUP
             .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))

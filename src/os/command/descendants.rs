@@ -3,7 +3,7 @@
 //! `selection` decides which ones, and `pipelines` in which order. This file sets the pace.
 //!
 //! The mechanism is frozen. It can only guess what a script wants, and each further rule has broken a script that
-//! worked. Describe a surprise in `man/source/notes/client.txt` instead: the exact way is a trap or a systemd scope.
+//! worked. Describe a surprise in `README.md` in this folder instead: the exact way is a trap or a systemd scope.
 
 use std::time::Duration;
 

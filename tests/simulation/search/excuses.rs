@@ -24,15 +24,15 @@ macro_rules! excuses {
 }
 
 excuses! {
-    WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
-    NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
+    WaitEnded: "failures.md", "`--wait` | a caller waits for a slot";
+    NothingFound: "failures.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
     WorkerUnnoticed: "failures.md",
         "Without `--wait`, a client gives up on an empty pool after 5 s, and can miss a worker that starts during an \
          outage or a stall.";
-    BrokerSilent: "time-limits.md", "until no broker has confirmed its place for 15 s";
-    Deadline: "time-limits.md", "`--timeout` | a request may take, including its upload and download";
-    SlowRequest: "time-limits.md", "TCP callers also have [fixed limits]";
-    TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";
+    BrokerSilent: "failures.md", "until no broker has confirmed its place for 15 s";
+    Deadline: "failures.md", "`--timeout` | a request may take, including its upload and download";
+    SlowRequest: "failures.md", "TCP callers also have [fixed limits]";
+    TtlPassed: "failures.md", "a Hit survives without heartbeats from its client or listener";
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
     RecordsOverwritten: "failures.md",
