@@ -18,7 +18,8 @@ from typing import Any
 
 import pytest
 import zhit
-from common import tcp_listener
+from common import class_worker, tcp_listener
+from quits import check_quits
 from support import Site, equal, free_port, raises
 from zhit import client
 
@@ -247,3 +248,25 @@ def test_a_program_exits_without_a_thread_or_a_warning(places: dict[str, Place],
     code = "import sys, threading, zhit\nwith zhit.Hit(sys.argv[1]) as hit: hit.ask('x')\nprint(threading.active_count())"
     equal(site.run(sys.executable, "-X", "dev", "-c", code, places["tcp"]["addresses"]), "1\n")
     equal(site.log("run"), "")
+
+
+@pytest.mark.parametrize("way", ["blocking", "asyncio"])
+@pytest.mark.parametrize("is_allowed", [True, False])
+def test_later_quits_with_its_request_only_if_the_listener_allows_it(site: Site, is_allowed: bool, way: str) -> None:
+    async def async_block(pool: zhit.Pool[..., Any], number: int) -> object:
+        async with pool.later() as shop:
+            return shop.echo(number)
+
+    def block(pool: zhit.Pool[..., Any], number: int) -> object:
+        if way == "asyncio":
+            return asyncio.run(async_block(pool, number))
+        with pool.later() as shop:
+            return shop.echo(number)
+
+    def run_three(proxy: str) -> None:
+        pool: zhit.Pool[..., Any] = zhit.Pool(address=proxy, keep_connection=True)
+        equal([zhit.result(block(pool, number)) for number in range(3)], [0, 1, 2])
+        client._Kept.close_idle()
+
+    class_worker(site, "shop:Shop", "--slots", "1")
+    check_quits(tcp_listener(site, "--wait", "60s"), run_three, is_allowed)

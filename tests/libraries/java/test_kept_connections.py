@@ -14,7 +14,8 @@ from pathlib import Path
 
 import fixtures
 import pytest
-from common import frame, tcp_listener
+from common import class_worker, frame, tcp_listener
+from quits import check_quits
 from support import LIBRARIES, PATIENCE, eventually, free_port
 
 pytestmark = pytest.mark.needs("javac")
@@ -205,3 +206,9 @@ def test_a_replaced_ca_file_applies_to_the_next_hit(site):
     key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "other.key"]
     site.run("openssl", "req", "-x509", *key, "-subj", "/CN=Other", "-out", "trusted.pem")
     assert caller.hit(address, "untrusted").startswith("cannot connect to")
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+def test_later_quits_with_its_request_only_if_the_listener_allows_it(site, is_allowed):
+    class_worker(site, "shop:Shop", "--slots", "1")
+    check_quits(tcp_listener(site, "--wait", "30s"), lambda proxy: site.run(*fixtures.java("Quits"), proxy), is_allowed)

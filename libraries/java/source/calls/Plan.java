@@ -77,8 +77,10 @@ private static final class Plan {
 
     private void send(Zhit hit, Reply reply) throws IOException {
         setAttempted(sizes.size());
+        var request = new Request(parts, null, null);
+        request.isLast = true;
         try {
-            hit.ask(new Request(parts, null, null), reply);
+            hit.ask(request, reply);
         } catch (Busy | Lost ending) {
             if (ending instanceof Busy || ((Lost) ending).mayHaveRun == 0) {
                 setAttempted(0);

@@ -17,6 +17,8 @@ private static final class KeptConnection extends RemoteConnection {
     private final long timeoutMillis;
     private volatile boolean awaitsAgreement;
     private boolean isAgreed;
+    private boolean allowsEarlyQuit;
+    private boolean hasQuit; // The frame Q went out with this Hit's request.
     private boolean mayStall; // The last request was long, so the socket may still be full of it.
     private volatile Future<?> expiry; // Null until the first Hit has ended.
 
@@ -69,10 +71,22 @@ private static final class KeptConnection extends RemoteConnection {
     }
 
     @Override
+    void onEarlyQuitAllowed() {
+        allowsEarlyQuit = isAgreed;
+    }
+
+    @Override
+    ByteBuffer asLast(ByteBuffer request) {
+        hasQuit = allowsEarlyQuit;
+        return hasQuit ? ByteBuffer.allocate(request.remaining() + HEAD_BYTES).put(request).put(frame('Q', new byte[0])).flip() : request;
+    }
+
+    @Override
     boolean tryKeep() {
-        if (!isAgreed || hasExpired() || !tryResetInput() || !trySend(frame('Q', new byte[0]), new byte[0])) {
+        if (!isAgreed || hasExpired() || !tryResetInput() || !(hasQuit || trySend(frame('Q', new byte[0]), new byte[0]))) {
             return false;
         }
+        hasQuit = false;
         if (expiry == null) {
             expiry = Threads.TIMER.schedule(this::closeIfIdle, nanosLeft(), TimeUnit.NANOSECONDS);
         }
