@@ -149,7 +149,7 @@ impl<'a> Spelling<'a> {
         }
     }
 
-    /// Whether a list of this type is an array. Python would get a `long[]` as a NumPy array, so it gets lists.
+    /// Whether a list of this type is an array. Python would get a `long[]` as a numpy array, so it gets lists.
     fn is_packed(&self, item: &Type) -> bool {
         self.description.server == Server::C && item.is_number()
     }

@@ -167,11 +167,11 @@ impl<'a> Call<'a> {
 
     fn call_with(&self, form: Form, has_position: fn(Passing) -> bool, rest: Option<&str>) -> String {
         let method = quote(&self.method.name);
-        let (positional, named): (Vec<&Argument>, Vec<&Argument>) = self
+        let (positional, by_name): (Vec<&Argument>, Vec<&Argument>) = self
             .arguments
             .iter()
             .partition(|one| has_position(one.parameter.passing));
-        let kwargs = object(named.iter().map(|one| (one.parameter.name.as_str(), self.value(one))));
+        let kwargs = object(by_name.iter().map(|one| (one.parameter.name.as_str(), self.value(one))));
         if positional.is_empty() && rest.is_none() {
             let options = if form == Form::Later { "" } else { ", options" };
             return format!("this[$target].call({method}, [], {kwargs}{options})");
