@@ -180,8 +180,7 @@ struct Cli {
     /// Show each step on stderr
     ///
     /// -vv adds every protocol message. Lines about a Hit carry its id, as in zhit ping --hits. They contain no
-    /// requests, replies or secrets. Other processes do not inherit this flag, so to watch a broker, start one with
-    /// zhit broker -v.
+    /// requests, replies or secrets. Other processes do not inherit this flag.
     #[arg(short, long, global = true, action = ArgAction::Count)]
     verbose: u8,
     #[command(subcommand)]
@@ -235,8 +234,7 @@ enum CommandArgs {
     /// Send requests to a slot and print the replies
     ///
     /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the rest don't run, unless
-    /// you pass --no-fail-fast. By default, the worker runs its program once per request. With --request-end, --framing
-    /// or --server, one process serves the whole Hit.
+    /// you pass --no-fail-fast.
     ///
     /// Only replies go to stdout. The reply to stdin is printed unchanged. Replies to arguments and lines end with a
     /// newline.
@@ -244,11 +242,10 @@ enum CommandArgs {
     /// Send a request to every worker of a pool
     ///
     /// Each worker runs its --on-broadcast command once, with the request on stdin, even if all its slots are busy.
-    /// With --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics, and adds
-    /// a warning unless the request is "stats". zhit prints the last part of each command's stderr.
+    /// With --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics.
     ///
-    /// zhit waits until each worker answers, exits, freezes or becomes unreachable, then explains any missing answers
-    /// and prints the totals. Without --timeout, it can wait forever for a blocked command.
+    /// zhit waits until each worker answers, exits, freezes or becomes unreachable. Without --timeout, it can wait
+    /// forever for a blocked command.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
     ///
@@ -265,12 +262,10 @@ enum CommandArgs {
     /// a listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a
     /// crash.
     ///
-    /// With --per-request, CMD is instead an ordinary program, such as pdftotext, which zhit runs once for each
-    /// request.
+    /// With --per-request, CMD is instead an ordinary program, such as pdftotext.
     ///
-    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is an unmodified program that keeps
-    /// reading requests from stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that
-    /// copy for later callers.
+    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is an interactive program, such as
+    /// exiftool, and each slot runs its own copy.
     ///
     /// This command combines a worker and a listener. Outside a terminal, SIGHUP replaces the server without downtime.
     Serve(Box<serve::ServeArgs>),
@@ -285,7 +280,7 @@ enum CommandArgs {
     /// Show pools, hosts, long requests and waiting clients, live
     ///
     /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit
-    /// prints each update as text, --count times or until you stop it.
+    /// prints each update as text.
     Top(top::TopArgs),
     /// Serve metrics and the health of this host over HTTP
     ///

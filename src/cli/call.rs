@@ -93,8 +93,7 @@ pub(super) struct CallArgs {
     object: Option<u64>,
     /// Close the instance of a shared Hit after this call
     ///
-    /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back. A client with
-    /// its own Hit always closes the instance, and so does --hold if its command and all calls succeed.
+    /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back.
     #[arg(hide_short_help = true, long, conflicts_with = "local", conflicts_with_all = NO_CALL)]
     last: bool,
     /// Write the bytes that the method streams or returns to FILE
@@ -102,8 +101,8 @@ pub(super) struct CallArgs {
     /// A regular file is replaced only on success. If the method neither streams nor returns bytes, the exit code is 1.
     /// With -, the bytes go to stdout and no other value is printed.
     ///
-    /// zhit syncs a temporary file and renames it, keeping the old file's mode and ACL. If that is impossible, as for a
-    /// single-file mount, it overwrites FILE instead. If that fails too, the error says where the result is.
+    /// The new file keeps the old one's mode and ACL. If zhit cannot rename it into place, as for a single-file mount,
+    /// it overwrites FILE.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with = "local", conflicts_with_all = NO_CALL)]
     into: Option<PathBuf>,
     /// With --into, empty the file if the method streams nothing and returns null, true or 0

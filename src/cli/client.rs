@@ -55,7 +55,7 @@ const OF_REQUESTS: [&str; 4] = ["timeout", "route", "format", "json"];
 pub(super) struct ClientArgs {
     /// Literal requests, not file names; each is sent without a final newline [default: all of stdin, as one request]
     ///
-    /// If the pool's script uses the shell's read, which needs that newline, start its workers with --add-newline.
+    /// A script that uses read needs the worker's --add-newline.
     #[arg(value_name = "REQUEST")]
     requests: Vec<OsString>,
     /// Send each line of stdin as a request
@@ -66,7 +66,7 @@ pub(super) struct ClientArgs {
     lines: bool,
     /// Run no more requests after one has failed [default, unless you type --lines at a terminal]
     ///
-    /// zhit reports which requests never ran, and leaves the Hit as usual. In a shared Hit, later commands still run.
+    /// In a shared Hit, later commands still run.
     #[arg(hide_short_help = true, long, conflicts_with_all = WITHOUT_SERIES)]
     fail_fast: bool,
     /// Run the remaining requests even after one has failed
@@ -82,14 +82,12 @@ pub(super) struct ClientArgs {
     ///
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     ///
-    /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code
-    /// is 2.
+    /// With --hit or under --hold, this must be the pool of that Hit.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
     /// Host that runs the Hit [default: any with a free slot]
     ///
-    /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user
-    /// who runs it, other hosts, and guests with `operator: true`.
+    /// The client waits for a slot there, even if other hosts are idle. This works even if the host is drained.
     #[arg(long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
     on: Option<String>,
     #[command(flatten)]
@@ -109,14 +107,12 @@ pub(super) struct ClientArgs {
     exit_status: bool,
     /// When to show a progress bar on stderr [default: auto]
     ///
-    /// The bar counts the answered requests, or shows the percentage and remaining time for a file on stdin. With auto,
-    /// there is no bar while you type requests, or if stdout is a pipe.
+    /// With auto, there is no bar while you type requests, or if stdout is a pipe.
     #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
     /// Enlarge the pipes on stdin and stdout to 1 MiB if a body is large
     ///
-    /// This saves CPU time. However, Linux allows each user only 64 MiB of pipes by default, so with dozens of such
-    /// clients at once, the user's other programs get very small pipes.
+    /// This saves CPU time, but dozens of such clients can use up the 64 MiB of pipes that Linux allows each user.
     #[arg(hide_short_help = true, long)]
     wide_pipes: bool,
     /// Run a worker and a broker inside this command
@@ -133,7 +129,7 @@ pub(super) struct ClientArgs {
     framing: Option<AnyFraming>,
     /// Kill the --handler at once if its memory exceeds this, such as 2GiB
     ///
-    /// Its request fails. Memory is measured as for zhit worker --kill-memory and includes the handler's children.
+    /// Its children count too.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]
     kill_memory: Option<u64>,
     #[command(flatten)]
@@ -153,11 +149,10 @@ pub(super) struct ClientArgs {
 struct HitUseArgs {
     #[arg(
         help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit",
-        long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe \
-                     Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
-                     started. If the Hit is lost or closed first, zhit stops the command and the programs that it started.\n\nIf the \
-                     command exits with 0 and no --call has failed, zhit closes the server's instance normally. Code 0 becomes 1 if \
-                     __exit__ raises or gets Lost, or if an interactive program fails to exit cleanly."
+        long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe Hit \
+                     ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be started.\n\nIf the \
+                     command exits with 0 and no --call has failed, zhit closes the server's instance normally. Code 0 becomes 1 if __exit__ raises or \
+                     gets Lost, or if an interactive program fails to exit cleanly."
     )]
     #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], conflicts_with_all = OF_REQUESTS, requires = "requests")]
     hold: bool,
@@ -173,9 +168,8 @@ struct HitUseArgs {
     ///
     /// With a KEY, zhit waits for an interactive program to exit, and fails if the program does.
     ///
-    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. A running
-    /// request's deadline passes at once, so a server with one slot is killed after --kill-after, even if it is still
-    /// working. On a cluster with keys, a guest can end only its own Hits, while an operator can end any.
+    /// With an ID, the Hit ends even if its client is using it, and a running request's deadline passes at once. A
+    /// guest can end only its own Hits.
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local", "label"], conflicts_with_all = OF_REQUESTS)]
     close: Option<HitToClose>,
 }

@@ -31,8 +31,7 @@ pub(super) struct ReloadArgs {
     except: Vec<String>,
     /// Reread the layout, but replace only servers whose settings have changed
     ///
-    /// Use this after you change guests, hosts or keys. Unchanged servers need no trial, so an idle pool does not delay
-    /// --all.
+    /// Use this after you change guests, hosts or keys.
     #[arg(long)]
     layout_only: bool,
     /// Reload only the workers and listeners of this pool [default: all, and the broker]

@@ -47,8 +47,7 @@ pub(super) struct PingArgs {
     workers: Option<u32>,
     /// List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom
     ///
-    /// Hung Hits come first. The rest are sorted by how long their request has been running or their client has been
-    /// idle, longest first.
+    /// Hung Hits come first. The rest are sorted by how long they have been running or idle.
     #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready", "vote", "hops"])]
     hits: bool,
     /// Show which workers of this host consider the broker hung

@@ -44,20 +44,19 @@ pub(super) struct ServeArgs {
     listen: Option<ServerAddress>,
     /// Join this pool, and use its settings in the layout [default: a private pool]
     ///
-    /// These settings supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits,
-    /// including workers on other hosts. Without --pool, the server handles only connections to this socket.
+    /// These settings supply defaults for CMD, --listen and the other flags. Without --pool, the server handles only
+    /// connections to this socket.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// Run CMD anew for each request
     ///
-    /// The request is its stdin and the reply its stdout, as with `zhit worker -- CMD`. Use this for converters such as
-    /// pdftotext, and set the number of concurrent callers with --slots. A pool whose handler is such a program does
-    /// not need this flag.
+    /// The request is its stdin and the reply its stdout. A pool whose handler is such a program does not need this
+    /// flag.
     #[arg(long, conflicts_with_all = ["connect", "framing", "request_end", "reply_end", "warm", "kept"])]
     per_request: bool,
     /// Restart the server when a file in CMD changes
     ///
-    /// This is for development. If the new code does not start, zhit shows the error and waits for the next change.
+    /// This is for development. After an error, zhit waits for the next change.
     #[arg(long)]
     reload: bool,
     /// Like --reload, plus this file or directory; repeatable

@@ -21,9 +21,8 @@ use crate::worker::WorkerOptions;
 pub(super) struct WorkerArgs {
     /// Pool that this worker joins [default: default]
     ///
-    /// Any pool except `default` requires a handler, from the flags or the layout. Without this flag, a worker that
-    /// does not take its handler from the layout refuses to start if another on this host serves `default` with a
-    /// different command or directory.
+    /// Any pool except `default` requires a handler, from the flags or the layout. Without this flag, a worker with a
+    /// CMD refuses to join a local one that has a different command or directory.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// Start CMD once, as a server for all Hits

@@ -25,8 +25,7 @@ pub(in crate::cli) struct HitArgs {
     pub(in crate::cli) timeout: Option<Duration>,
     /// Free the slot if the client is silent for this long [default: the layout's, or 15s]
     ///
-    /// Requests may take longer: the client sends heartbeats while it waits. If a client on the slot's host exits, the
-    /// slot is freed immediately.
+    /// The client sends heartbeats while it waits. If a client on the slot's host exits, the slot is freed immediately.
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Period::read)]
     pub(in crate::cli) ttl: Option<Duration>,
     /// Name for the Hit, shown in zhit ping --hits and in logs

@@ -36,15 +36,13 @@ pub(in crate::cli) struct ListenerArgs {
     limit: Option<u32>,
     /// Refuse callers beyond the pool's slots plus N
     ///
-    /// They get "busy", so that a full or failing pool cannot tie up all of a web server's threads. N is at least 1,
-    /// and there is no limit by default. It applies to each pool separately, and includes callers that --limit holds
-    /// back.
+    /// They get "busy". N is at least 1, and there is no limit by default. It applies to each pool separately, and
+    /// includes callers that --limit holds back.
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     max_waiting: Option<u32>,
     /// With --framing raw: reserve a slot as soon as a client connects
     ///
-    /// Use this if the server sends the first bytes, as many databases and mail servers do. Otherwise a client gets a
-    /// slot when it sends its first byte.
+    /// Use this if the server sends the first bytes, as many databases do.
     #[arg(hide_short_help = true, long)]
     server_speaks_first: bool,
     /// On a guest's machine: also reread the key when the layout changes
@@ -74,8 +72,8 @@ pub(in crate::cli) struct ListenerArgs {
     tls_clients: Option<PathBuf>,
     /// Listen on TCP without TLS
     ///
-    /// Anyone who can connect can send requests and read replies. On 127.0.0.1, that is every user of this machine. Use
-    /// this only if something else protects the port, such as a VPN or a firewall.
+    /// Anyone who can connect can send requests and read replies. On 127.0.0.1, that is every user of this machine.
+    /// Protect the port with a VPN or a firewall.
     #[arg(hide_short_help = true, long, conflicts_with = "tls_cert", help_heading = TCP)]
     insecure: bool,
 }

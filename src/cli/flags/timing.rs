@@ -17,14 +17,13 @@ pub(in crate::cli) struct TimingArgs {
     pub(in crate::cli) interval: Option<Duration>,
     /// Number of missed heartbeats after which a process counts as silent [default: the layout's, or 3]
     ///
-    /// A silent worker receives no new Hits. The effective minimum is 2, because heartbeats arrive only once per
-    /// interval.
+    /// A silent worker receives no new Hits. The effective minimum is 2.
     #[arg(long, value_name = "N", value_parser = Liveness::read)]
     #[arg(hide_short_help = true, help_heading = HEARTBEATS)]
     pub(in crate::cli) liveness: Option<u32>,
     /// How long to wait for an overdue answer before reporting a hang [default: the layout's, or 5s]
     ///
-    /// Requests may take longer: a slot still responds while its program is busy.
+    /// A slot still responds while its program is busy.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     #[arg(hide_short_help = true, help_heading = HEARTBEATS)]
     pub(in crate::cli) patience: Option<Duration>,

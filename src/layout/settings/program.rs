@@ -64,9 +64,9 @@ fn of_requests() -> Vec<Setting> {
             .details(
                 "One program serves all requests of a Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a \
                  newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If the \
-                 latter contains {mark}, zhit also sends TEXT once at startup, to skip a banner; otherwise, use --init. \
-                 docs/programs.md lists the settings for sqlite3, bash, Python and others.\n\n\
-                 Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.",
+                 latter contains {mark}, zhit also sends TEXT once at startup, to skip a banner; otherwise, use --init. See \
+                 docs/programs.md.\n\n\
+                 Requests to an interpreter can run code, so consider --sandbox.",
             ),
         GROUP
             .setting("reply_end", Change::Reload, value::<EndText>("TEXT", |all| &mut all.program.reply_end))
@@ -83,8 +83,8 @@ fn of_requests() -> Vec<Setting> {
             .help("Fail a request if the program writes to stderr during it")
             .details(
                 "This is the default with --request-end or --reply-end, unless there is a {status}, because most interpreters report \
-                 errors only on stderr. It covers --init and --reset too. The Hit continues, and the program keeps its state. The flag \
-                 also works for a program that starts for each request, such as a converter that only warns about a damaged file.",
+                 errors only on stderr. It covers --init and --reset too. The Hit continues. The flag also works for a program that starts \
+                 for each request.",
             )
             .negation("no-fail-on-stderr", "Let a request succeed even if the program writes to stderr"),
     ]
@@ -106,11 +106,10 @@ fn of_lifecycle() -> Vec<Setting> {
             .help("Keep the program, and its state, for later Hits")
             .details(
                 "Hits share the program's state, $ZHIT_DIR, background jobs and sandbox. A background job's late output can land in a \
-                 later Hit's reply, and a compromised program sees later Hits.\n\n\
+                 later Hit's reply.\n\n\
                  Each slot keeps its own program, which counts towards --warm and is used first. zhit replaces it after a deadline, a \
                  cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
-                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. A request that gives up while \
-                 the program is still starting leaves it running.\n\n\
+                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime.\n\n\
                  With a {mark} but no {status}, this flag requires --reset, or one caller's writes could join another's open \
                  transaction. With --framing lines or a fixed --reply-end, it requires --reuse-without-marks. Neither applies with \
                  --max-hits 1.",
@@ -144,10 +143,8 @@ fn of_lifecycle() -> Vec<Setting> {
             .setting("exit_wait", Change::Reload, value::<ExitWait>("TIME", |all| &mut all.program.exit_wait))
             .help("How long the program may run after the end of its input [default: --grace]")
             .details(
-                "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Except with --reuse, \
-                 zhit client waits for the exit, and fails if the program fails or has to be stopped; library callers do not wait. Use 0 \
-                 for a program that saves nothing and ignores the end of its input, such as exiftool; then no client waits. A worker \
-                 that is shutting down waits no longer than --grace.",
+                "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
+                 that saves nothing and ignores the end of its input, such as exiftool; then no client waits for its exit.",
             ),
     ]
 }

@@ -48,8 +48,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Log each request as a line of JSON; - means stdout")
             .details(
-                "Each line records the request's client, sizes, timings and status, plus the end of its stderr if it failed. zhit reopens \
-                 the file after logrotate renames it.",
+                "zhit reopens the file after logrotate renames it.",
             ),
         GROUP
             .setting("record", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.record))
@@ -63,7 +62,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("record_failed", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.record_failed))
             .listing(Listing::ShortForServe)
             .help("Record each failed Hit, for zhit client --replay")
-            .details("This works like --record, but keeps only Hits that were lost or had a failed request."),
+            .details("This includes Hits that were lost."),
         GROUP
             .setting("record_raised", Change::Restart, switch(|all| &mut all.records.record_raised))
             .help("With --record-failed, also keep Hits in which a method raised an error"),
@@ -72,15 +71,13 @@ pub(super) fn declarations() -> Vec<Setting> {
             .shown_default(size(Recording::DOCUMENT_BYTES))
             .help("Largest input that a recording keeps in full [default: 64MiB]")
             .details(
-                "Each request gets an extra 1 MiB for other arguments. A Hit may total twice this size plus 16 MiB. The 1 GiB limit \
-                 grows if necessary to fit four such Hits.",
+                "A Hit may total twice this size plus 16 MiB. The 1 GiB limit grows if necessary to fit four such Hits.",
             ),
         GROUP
             .setting("crashes", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.crashes))
             .help("Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]")
             .details(
-                "A report lists the stacks of all threads and the Hits that the server served. It can contain user data. Under \
-                 systemd, the default is `crashes` in the unit's state directory, if it has one.",
+                "Reports can contain user data. Under systemd, the default is `crashes` in the unit's state directory, if it has one.",
             ),
     ]
 }

@@ -48,8 +48,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Run the program without your files, variables and network")
             .details(
-                "It can read the system's programs and libraries, and write to a private directory, in which it starts. The same applies \
-                 to every process it starts and to the command that answers broadcasts. docs/sandbox.md states the exact guarantees.",
+                "This also covers its children and --on-broadcast. docs/sandbox.md states the exact guarantees.",
             ),
         GROUP
             .setting("allow_read", Change::Restart, list::<ExistingPath>("PATH", |all| &mut all.allowed.read))

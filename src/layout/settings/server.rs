@@ -66,8 +66,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::ShortForServe)
             .help("Keep N processes, even 0; start the rest on demand")
             .details(
-                "The worker begins with N processes, and at least one. A process's startup time counts towards --wait, but never towards \
-                 a deadline.",
+                "The worker begins with at least one. A process's startup time counts towards --wait, but never towards a deadline.",
             ),
         GROUP
             .setting("shrink_after", Change::Reload, value::<Span>("TIME", |all| &mut all.server.shrink_after))
@@ -79,8 +78,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::ShortForServe)
             .help("Replace a process whose resident memory exceeds this, such as 500MiB")
             .details(
-                "Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process. \
-                 With --reuse, zhit measures the program after each Hit.",
+                "Its descendants count towards the limit. Running Hits finish on the old process. With --reuse, zhit measures the program \
+                 after each Hit.",
             ),
         GROUP
             .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.server.kill_memory))
@@ -90,8 +89,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("Kill a process at once if its memory exceeds this, such as 2GiB; its Hits are lost")
             .details(
                 "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
-                 it. Named files do not count, and memory shared between forks counts once. A server that exceeds the limit during \
-                 startup fails to start.",
+                 it. Named files do not count, and memory shared between forks counts once.",
             ),
         GROUP
             .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.server.max_hits))
@@ -110,9 +108,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::ShortForServe)
             .help("Load the code once, and fork each process from it")
             .details(
-                "The process that loads the code is the template. A new process then costs milliseconds, and all processes share the \
-                 loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or zhit.host. Startup fails if the template holds \
-                 something that the processes cannot share, such as a connection. A reload starts a new template.",
+                "The server must use zhit.h, zhit.hpp, zhit.serve or zhit.host. See docs/preload.md.",
             ),
         GROUP
             .setting("stop_first", Change::Reload, switch(|all| &mut all.server.stops_first))
@@ -144,9 +140,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("live_stacks", Change::Reload, negatable(|all| &mut all.server.live_stacks))
             .help("Hold a crashed or hung server to get its stacks; this is the default")
             .details(
-                "Without a usable core file, gdb or eu-stack reads the dying process, which delays a crash's error and restart by about \
-                 a second. To be held after a crash, the server must use zhit's library for C, C++ or Python. See the notes in \
-                 zhit-worker(1).",
+                "This can delay a crash's error and restart by about a second.",
             )
             .negation("no-live-stacks", "Do not hold a crashed server, and install no signal handlers in C or C++"),
     ]

@@ -48,24 +48,22 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
             .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")
             .details(
-                "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. When an exiting \
-                 worker's grace ends, a request's program or a broadcast's command that is still running receives SIGTERM, and \
-                 SIGKILL half a second later. docs/failures.md lists the other time limits.",
+                "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. When an exiting worker's \
+                 grace ends, its programs get only half a second. docs/failures.md lists the other time limits.",
             ),
         GROUP
             .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))
             .roles(&[Role::Worker, Role::Serve, Role::Local])
             .help("End each request with a newline if it lacks one, for scripts that use read")
             .details(
-                "Without this flag, the program receives exactly the bytes of the request, and a loop such as 'while read -r line' skips \
-                 a last line that has no newline. The flag applies to a program that starts for each request, and to --on-broadcast.",
+                "The flag applies to a program that starts for each request, and to --on-broadcast.",
             ),
         GROUP
             .setting("on_broadcast", Change::Restart, value::<ShellText>("TEXT", |all| &mut all.worker.on_broadcast))
             .listing(Listing::Short)
             .help("Shell command that answers zhit broadcast")
             .details(
-                "The command reads the request from stdin; see --add-newline. Without this flag, the worker answers with statistics.",
+                "The command reads the request from stdin; see --add-newline.",
             ),
         GROUP
             .setting("broadcast_to_server", Change::Restart, switch(|all| &mut all.worker.broadcast_to_server))
@@ -73,8 +71,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::ShortForServe)
             .help("Let the server itself answer zhit broadcast")
             .details(
-                "Each server process receives a connection that begins with the option broadcast (docs/sockets.md). Use this only if your \
-                 server supports that option. Otherwise, it would treat the broadcast as an ordinary request.",
+                "Each server process receives a connection that begins with the option broadcast (docs/sockets.md). A server that ignores \
+                 this option treats it as an ordinary request.",
             ),
         GROUP
             .setting("no_deadlines", Change::Restart, switch(|all| &mut all.worker.has_no_deadlines))
