@@ -45,7 +45,8 @@ def test_a_server_answers_the_dotnet_code_that_follows_it(site, name, language):
 
 @pytest.mark.needs("c++")
 def test_a_broadcast_clears_the_thread_local_caches_of_open_hits(site):
-    example = (ROOT / "docs/c.md").read_text().partition("To clear a `thread_local` cache")[2].split("```")[1].removeprefix("cpp")
+    bindings = (ROOT / "libraries/c/bindings.md").read_text()
+    example = bindings.partition("To clear a `thread_local` cache")[2].split("```")[1].removeprefix("cpp")
     site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", fixtures.c(CACHE.replace("EXAMPLE", example), name="cache.cpp"))
     pool = zhit.Pool(address=site.listener("--wait", "30s"))
     with pool.open() as one, pool.open() as other:
