@@ -34,6 +34,9 @@ internal static class Later
             case "repeat":
                 Repeat();
                 break;
+            case "three":
+                RunThree(words.Length > 3);
+                break;
             case "refusals":
                 Refusals();
                 break;
@@ -75,6 +78,18 @@ internal static class Later
             using (var hit = new Zhit(_address) { KeepConnection = true })
             {
                 Console.WriteLine(Run(hit, shop => shop.Call("cart").Call("put", 4, 0.5)).Get());
+            }
+        }
+    }
+
+    private static void RunThree(bool canCancel)
+    {
+        using (var source = new CancellationTokenSource())
+        {
+            for (var i = 0; i < 3; i++)
+            {
+                var hit = new Zhit(_address) { KeepConnection = true };
+                Console.WriteLine(Run(hit, shop => shop.Call("cart").Call("put", 4, 0.5), canCancel ? source.Token : CancellationToken.None).Get());
             }
         }
     }

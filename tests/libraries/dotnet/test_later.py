@@ -7,6 +7,7 @@ import sys
 
 import fixtures
 import pytest
+from quits import check_quits
 from support import LIBRARIES, PATIENCE, eventually, free_port
 
 from .shops import LANGUAGES, log, serve
@@ -141,9 +142,17 @@ def test_a_block_takes_two_round_trips_on_a_kept_connection(site, language, mode
         print(file=caller.stdin, flush=True)
         assert select.select([caller.stdout], [], [], PATIENCE)[0], "the Hit hangs"
         assert caller.stdout.readline() == "2\n"
-        eventually("the Hit ends", lambda: chunks[-1][1].endswith(b"Q\0\0\0\0"))
         return len(relay.clients) == before
 
     eventually("a Hit reuses the connection", has_reused)
-    assert [direction for direction, _ in itertools.groupby(direction for direction, _ in chunks)] == ["out", "in", "out", "in", "out"]
-    assert chunks[-1] == ("out", b"Q\0\0\0\0")
+    assert [direction for direction, _ in itertools.groupby(direction for direction, _ in chunks)] == ["out", "in", "out", "in"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize(("is_allowed", "can_cancel"), [(True, False), (False, False), (True, True)])
+def test_later_quits_with_its_request_only_if_the_listener_allows_it(site, mode, is_allowed, can_cancel):
+    def run_three(proxy):
+        assert run(site, "three", proxy, *["token"] * can_cancel, mode=mode) == ["2"] * 3
+
+    serve(site, "python")
+    check_quits(listen(site), run_three, is_allowed, can_cancel)

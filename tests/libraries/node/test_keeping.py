@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from common import class_worker, tcp_listener
+from quits import check_quits
 
 pytestmark = pytest.mark.needs("node", "openssl")
 
@@ -25,3 +26,11 @@ def test_no_scenario_is_left_out(site):
 @pytest.mark.parametrize(("transport", "name"), [("tls", name) for name in NAMES] + [("tcp", name) for name in NAMES if "cert" not in name])
 def test_a_scenario_passes(shared_site, addresses, name, transport):
     shared_site.run("node", SCENARIOS, addresses[transport], name)
+
+
+@pytest.mark.parametrize(("is_allowed", "can_cancel"), [(True, False), (False, False), (True, True)])
+def test_later_quits_with_its_request_only_if_the_listener_allows_it(shared_site, addresses, is_allowed, can_cancel):
+    def run_three(proxy):
+        shared_site.run("node", SCENARIOS.with_name("quits.mjs"), proxy, *["signal"] * can_cancel)
+
+    check_quits(addresses["tcp"], run_three, is_allowed, can_cancel)

@@ -96,7 +96,7 @@ private async Task<Catalog> ListInOtherHitAsync(bool isAsync, CancellationToken 
 private async Task<ReplyReader> SendBlockAsync(RequestWriter request, QueuedCalls calls, bool isAsync)
 {
     var reply = new ReplyReader(this, null, false) { Pieces = new List<ReplyReader>() };
-    var transfer = new Transfer(request.Finish(Array.Empty<long>()), reply, null, isAsync, calls.Token);
+    var transfer = new Transfer(request.Finish(Array.Empty<long>()), reply, null, isAsync, calls.Token) { IsLast = !calls.Token.CanBeCanceled };
     try
     {
         await RunAsync(transfer).ConfigureAwait(false);

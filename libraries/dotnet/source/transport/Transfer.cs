@@ -36,6 +36,9 @@ private sealed class Transfer
     // Whether the client sends this on its own. The numbers in Lost then omit it.
     public bool IsHidden { get; set; }
 
+    // Whether the Hit ends with this request, and nothing can cancel it.
+    public bool IsLast { get; set; }
+
     // The latest task that reads the request's stream, or null.
     public Task Sender { get; set; }
 
