@@ -24,6 +24,7 @@ from unittest import mock
 import fixtures
 import pytest
 import zhit
+from common import class_worker, tcp_listener
 from pools import IN_PROCESS, host
 from support import ROOT, eventually, free_port, limits
 
@@ -205,6 +206,33 @@ def test_a_cancelled_task_commits_nothing(pool):
     with pool.later():  # This waits for the only slot.
         pass
     assert sales() == []
+
+
+def test_a_cancelled_task_commits_nothing_although_it_has_already_quit(ledger, shared_here, monkeypatch):
+    async def page(dawdles):
+        async with pool.later() as shop:
+            if dawdles:
+                shop.cart().put("tea")
+                shop.dawdle()
+
+    async def cancel():
+        await page(dawdles=False)
+        kept = list(zhit.client._Kept.idle)[-1]
+        task = asyncio.ensure_future(page(dawdles=True))
+        await asyncio.get_running_loop().run_in_executor(None, eventually, "the method runs", Path("dawdling").exists)
+        assert kept.has_quit
+        task.cancel()
+        await asyncio.wait([task])
+
+    for name in "KEPT_SECONDS", "ECHO_SECONDS", "CONNECT_SECONDS":  # A slow machine must not end the keeping.
+        monkeypatch.setattr(zhit.client, name, 600)
+    class_worker(shared_here, "ledger:Shop", "--slots", "1")
+    pool = zhit.Pool(ledger.Shop, address=tcp_listener(shared_here), wait=60, keep_connection=True)
+    asyncio.run(cancel())
+    with pool.later():  # This waits for the only slot.
+        pass
+    assert sales() == []
+    zhit.client._Kept.close_idle()
 
 
 @EVERYWHERE
