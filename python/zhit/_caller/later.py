@@ -17,7 +17,7 @@ from zhit._caller.remotes import Remote
 from zhit._caller.transfers import Argument
 from zhit._wire import pickles
 from zhit._wire.keys import Request
-from zhit._wire.messages import INSTANCE, NATIVE_FORMS, joined, pack
+from zhit._wire.messages import INSTANCE, NATIVE_FORMS, pack
 from zhit._wire.values import BUFFERS, MESSAGE_BYTES, Encoder, Marker, are_plain, check_buffers
 
 T = TypeVar("T")
@@ -70,7 +70,7 @@ class Later(Generic[T]):
 class _Block:
     """The calls of one block. Several threads may add them."""
 
-    __slots__ = ("_calls", "_directory", "_lock", "_outcome", "_owner", "_served", "_size")
+    __slots__ = ("_calls", "_directory", "_lock", "_outcome", "_owner", "_served", "_size", "is_open")
 
     def __init__(self, served: Served, place: Place) -> None:
         self._served, self._directory = served, place.directory if served.checks_paths else None
@@ -78,22 +78,19 @@ class _Block:
         self._size = 0
         self._lock, self._owner = threading.Lock(), os.getpid()
         self._outcome: Outcome | None = None  # Set when the block ends.
-
-    def is_open(self) -> bool:
-        return self._outcome is None
+        self.is_open = True
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Placeholder:
         message: Request = {"do": "open", "handles": self._served.handles} if self._served.handles else {"do": "open"}
-        return self._add(message, self._served.name, args, kwargs)
+        return self.add(0, self._served.name, args, kwargs, message)
 
-    def add(self, of: int, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Placeholder:
-        message: Request = {"method": method, "of": of} if of else {"method": method}
-        if self._served.is_classless:
-            message["accept"] = NATIVE_FORMS
-        return self._add(message, method, args, kwargs)
-
-    def _add(self, message: Request, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Placeholder:
+    def add(self, of: int, name: str, args: tuple[Any, ...], kwargs: dict[str, Any], message: Request | None = None) -> Placeholder:
+        """Without `message`, this calls the method `name` on the result of call `of`."""
         served = self._served
+        if message is None:
+            message = {"method": name, "of": of} if of else {"method": name}
+            if served.is_classless:
+                message["accept"] = NATIVE_FORMS
         if self._directory:
             paths.refuse_ambiguous(served.name, self._directory, (*args, *kwargs.values()))
         if not kwargs and are_plain(args):
@@ -103,7 +100,7 @@ class _Block:
         else:
             encoder = Encoder(self._refer)
             packed = pickles.pack_call(message, args, kwargs, encoder, served.uses_pickle, served.is_elsewhere, None, served.sender)
-        call = joined(packed)  # This copies the buffers, which the block may go on to change.
+        call = packed if isinstance(packed, bytes) else b"".join(packed)  # This copies the buffers, which the block may go on to change.
         with self._lock:
             if self._outcome:
                 raise RuntimeError(f"cannot call {name}: the block of later has ended; make the call inside it")
@@ -144,6 +141,7 @@ class _Block:
             self._lock = threading.Lock()
         with self._lock:
             outcome = self._outcome = Outcome(self._calls, failure)
+            self.is_open = False
         if is_child and failure is None:
             with outcome:
                 raise RuntimeError("cannot run later after a fork: the parent runs these calls; begin the block in the child")

@@ -84,7 +84,9 @@ def _split(whole: bytes, count: int, notes: Notes) -> list[Source]:
     """Returns up to `count` pieces, and then the final message."""
     messages: list[Source] = []
     at = 0
-    while len(messages) < count and (line := _piece_line(whole, at)):
+    for _ in range(count):
+        if not (line := _piece_line(whole, at)):
+            break
         start = line.end()
         at = start + int(line[1])
         messages.append(whole[start:at] if at - start <= JOIN_BYTES else _long(whole, start, at, notes))

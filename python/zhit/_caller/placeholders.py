@@ -12,8 +12,9 @@ READ_IT = "pass it to zhit.result after the with block"
 
 
 class Block(Protocol):
-    def add(self, of: int, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Placeholder: ...
-    def is_open(self) -> bool: ...
+    is_open: bool
+
+    def add(self, of: int, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Placeholder: ...
     def result(self, index: int, method: str) -> Any: ...
 
 
@@ -60,7 +61,7 @@ class Placeholder(Pending):
         if name.startswith("_"):
             raise AttributeError(f"cannot use {name}: it is private; callers can use only names without a leading underscore")
         block, index, _ = self._pending
-        if not block.is_open():
+        if not block.is_open:
             raise TypeError(f"cannot use {name} of {self!r}: {self._advice()}")
         _fill(member := _new(Member), (block, index, name))
         return member
