@@ -35,7 +35,7 @@ pub(super) struct Identity {
     /// The guest's entry when the Hit began, or `None` without a layout.
     known: Option<Arc<KnownGuest>>,
     guests: GuestList,
-    /// Unset until the client has chosen its pool.
+    /// Unset until the client has chosen its pool, or the slot of a resumed Hit has named it.
     pool: OnceLock<String>,
 }
 
@@ -200,6 +200,10 @@ impl Guest {
 }
 
 impl HitCountGuard {
+    pub(super) const fn guest(&self) -> &Guest {
+        &self.0
+    }
+
     /// Whether this Hit counts against the same layout entry as `guest`.
     pub(super) fn is_of(&self, guest: &Guest) -> bool {
         let mut both = self.0.known.iter().zip(&guest.known);

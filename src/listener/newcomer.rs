@@ -288,9 +288,15 @@ impl Newcomer {
         }
         let mut defaults = shared.options.hit.clone();
         shared.brokers.update(&mut defaults.hosts);
+        let names_pool = requested.pool.is_some() || shared.options.pool.is_some();
         let pool = requested.pool.unwrap_or(defaults.pool);
-        let refused = |why: String| (Exit::Refused, refusal(&shared.options.place.host, &why));
-        self.guest.choose_pool(&pool).map_err(refused)?;
+        // The pool of a resumed Hit is checked once its slot has named it.
+        let permission = match requested.hit {
+            None => self.guest.choose_pool(&pool),
+            Some(_) if names_pool => self.guest.may_use(&pool),
+            Some(_) => Ok(()),
+        };
+        permission.map_err(|why| (Exit::Refused, refusal(&shared.options.place.host, &why)))?;
         let labels = [requested.label, defaults.label, self.guest.origin.clone()];
         let mut config = Box::new(Config {
             label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),

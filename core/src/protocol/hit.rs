@@ -86,6 +86,10 @@ pub struct Opened {
     /// The outcome of earlier clients' calls (rule H7). `None` if the slot serves no methods.
     #[cbor(n(16), default)]
     pub calls: Option<Calls>,
+    /// The pool of the Hit, for a client that has attached and so knows only its key. A listener checks that its guest
+    /// may use this pool.
+    #[cbor(n(17), decode_with = "fields::optional_name", default)]
+    pub pool: Option<String>,
 }
 
 /// Describes which clients a slot's offer is for.

@@ -132,6 +132,7 @@ impl Bench {
             left: Left::default(),
             endpoints: Vec::new(),
             offer: None,
+            pool: None,
         }
     }
 

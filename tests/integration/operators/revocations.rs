@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use rustls::{ClientConnection, StreamOwned};
 use support::cluster::addresses;
 use support::host::{Process, eventually};
+use zhit_core::frame;
 
 use super::copies::{HEAD, Machine};
 use super::membership::{is_echoed_over_tls, listen};
@@ -57,11 +58,17 @@ impl Site {
         });
     }
 
+    /// Connects, and sends these options unless they are empty.
+    fn connect(&self, options: &str) -> Hit {
+        let mut stream = StreamOwned::new(self.tls.client(), TcpStream::connect(&self.address).unwrap());
+        if !options.is_empty() {
+            stream.write_all(&frame::options(options)).unwrap();
+        }
+        Hit(stream)
+    }
+
     fn open_hit(&self) -> Hit {
-        let mut hit = Hit(StreamOwned::new(
-            self.tls.client(),
-            TcpStream::connect(&self.address).unwrap(),
-        ));
+        let mut hit = self.connect("");
         assert!(hit.is_served());
         hit
     }
@@ -86,20 +93,29 @@ impl Site {
 struct Hit(StreamOwned<ClientConnection, TcpStream>);
 
 impl Hit {
+    /// Sends a request. Returns the kind of the frame that ends its reply, and the text of the session's key or of the
+    /// failure.
+    fn ask(&mut self) -> std::io::Result<(u8, String)> {
+        self.0.write_all(b"E\0\0\0\x01x")?;
+        let mut text = String::new();
+        loop {
+            let mut head = [0; 5];
+            self.0.read_exact(&mut head)?;
+            let [kind, length @ ..] = head;
+            let mut body = vec![0; u32::from_be_bytes(length) as usize];
+            self.0.read_exact(&mut body)?;
+            if !b"DE".contains(&kind) {
+                text = String::from_utf8_lossy(&body).into_owned();
+            }
+            if !b"DK".contains(&kind) {
+                return Ok((kind, text));
+            }
+        }
+    }
+
     /// Sends a request, and returns whether its whole reply arrives.
     fn is_served(&mut self) -> bool {
-        let mut ask = || -> std::io::Result<bool> {
-            self.0.write_all(b"E\0\0\0\x01x")?;
-            loop {
-                let mut head = [0; 5];
-                self.0.read_exact(&mut head)?;
-                self.0.read_exact(&mut vec![0; head[4].into()])?;
-                if head[0] != b'D' {
-                    return Ok(head[0] == b'E');
-                }
-            }
-        };
-        ask().unwrap_or(false)
+        matches!(self.ask(), Ok((b'E', _)))
     }
 }
 
@@ -120,6 +136,45 @@ fn a_reload_ends_the_open_hits_of_a_guest_that_loses_its_entry_or_its_pool() {
         assert_eq!(hit.is_served(), is_kept, "{guests}");
         drop(hit);
         site.alpha.host.wait_for_slots(4);
+    }
+    site.stop(listener);
+}
+
+#[test]
+fn a_resumed_session_is_checked_against_its_own_pool() {
+    const BOTH: &str = "web: {pools: [default, other]}";
+    const OTHER: &str = "web: {pools: [other]}";
+    let mut site = Site::new(BOTH);
+    site.alpha.host.start_worker(&["--pool", "other", "--slots", "1"]);
+    let listener = listen(&site.alpha, &site.arguments("--no-follow-layout"));
+    site.wait_for_listener();
+    let [key, other_key] = ["default", "other"].map(|pool| {
+        let (kind, key) = site.connect(&format!("ttl=1h\npool={pool}")).ask().unwrap();
+        assert_eq!(kind, b'E', "{key}");
+        key
+    });
+    let resume = |key: &str, options: &str| site.connect(&format!("hit={key}\nwait=1h\n{options}"));
+
+    site.reload(OTHER);
+    // Without `ttl`, a caller that is admitted ends the session.
+    for options in ["pool=other\nttl=1h", "pool=other", "ttl=1h"] {
+        let (kind, text) = resume(&key, options).ask().unwrap();
+        let is_refused = kind == b'X' && text.contains("may not use pool default");
+        assert!(is_refused, "{options:?}: {} {text}", char::from(kind));
+    }
+    assert!(resume(&other_key, "ttl=1h").is_served());
+
+    site.reload(BOTH);
+    let mut revoked = resume(&key, "pool=other\nttl=1h");
+    let mut kept = resume(&other_key, "ttl=1h");
+    assert!(revoked.is_served() && kept.is_served());
+    site.reload(OTHER);
+    assert!(!revoked.is_served() && kept.is_served());
+    drop(kept);
+
+    site.reload(BOTH);
+    for key in [key, other_key] {
+        assert!(site.connect(&format!("hit={key}\nwait=1h")).is_served());
     }
     site.stop(listener);
 }

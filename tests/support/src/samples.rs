@@ -436,6 +436,7 @@ fn openings() -> Vec<Sample> {
         fails_fast: true,
         reports_exit: true,
         calls: Some(CALLS),
+        pool: None,
     };
     let attached = Opened {
         attach: Attach(u32::MAX),
@@ -450,6 +451,7 @@ fn openings() -> Vec<Sample> {
             stopped: true,
         },
         endpoints: vec![],
+        pool: Some("default".into()),
         ..opened.clone()
     };
     vec![
@@ -944,6 +946,7 @@ pub fn large_samples() -> Vec<Sample> {
         client: u64::MAX,
         term: TERM,
         dir: DIR,
+        pool: Some(name.clone()),
         host: name,
         slot: SLOT,
         first_seq: u64::MAX,

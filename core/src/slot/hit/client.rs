@@ -133,7 +133,7 @@ impl Hit {
             }
             _ if self.is_over() => Ok(()),
             Message::Open(open) => self.on_open(now, route, open, out),
-            Message::Attach(reattach) => self.on_attach(now, reattach, registration.silence_limit(), out),
+            Message::Attach(reattach) => self.on_attach(now, reattach, registration, out),
             // This also handles the broker's `Attach::ANY`, which has the same number.
             _ if attach == Attach::HOLDER => {
                 self.on_holder(now, message, out);
@@ -270,13 +270,13 @@ impl Hit {
         Ok(())
     }
 
-    /// Attaches a client again, or in place of a client that has left or was silent for `silence_limit`. Answers
+    /// Attaches a client again, or in place of a client that has left or was silent for too long. Answers
     /// OPENED, or OCCUPIED if another client is attached.
     fn on_attach(
         &mut self,
         now: Moment,
         reattach: &Reattach,
-        silence_limit: Duration,
+        registration: &Registration,
         out: &mut Vec<Action>,
     ) -> ProtocolCheck {
         let client = &self.client;
@@ -289,7 +289,7 @@ impl Hit {
             self.change_route(now, None, &open)?;
         } else if reattach.attach > self.opened.attach
             && (client.has_left
-                || now.since(client.last_message_at) >= silence_limit
+                || now.since(client.last_message_at) >= registration.silence_limit()
                 || is_planted(Bug::TakesOverBusyHit))
         {
             out.push(Action::Record(Step::Attached(reattach.attach)));
@@ -298,6 +298,7 @@ impl Hit {
             self.opened.client = reattach.client;
             self.opened.attempt = reattach.attempt;
             self.opened.fails_fast = reattach.fails_fast;
+            self.opened.pool = Some(registration.me.pool.clone());
             self.lease.timeout_ms = reattach.timeout_ms;
             self.lease.trace = reattach.trace;
             if let Some(label) = &reattach.label {
