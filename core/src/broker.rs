@@ -424,6 +424,11 @@ impl Machine {
         self.guests.admits(&self.shared, &self.leasing, key, head)
     }
 
+    /// The answer to a message that the broker does not [admit](Self::admits).
+    pub fn refusal_of(&self, head: Head) -> Message {
+        guests::refusal_of(&self.shared.config.host, head)
+    }
+
     /// Handles a message from the socket for other hosts. `key` is the sender's key, if the cluster uses keys.
     pub fn on_public_message(
         &mut self,

@@ -277,7 +277,7 @@ impl Loop {
             } else if let Err(error) = head.command.known() {
                 flood::warn_dropped(now, from, error);
             } else {
-                self.send(client, Message::Disconnect(Disconnect::Forbidden))?;
+                self.send(client, self.machine.refusal_of(head))?;
             }
             return self.perform();
         }

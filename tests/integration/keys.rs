@@ -495,6 +495,22 @@ impl KeyedCluster {
 }
 
 #[test(wide("CPU time"))]
+fn a_guest_cannot_use_the_key_of_a_hit_in_a_forbidden_pool() {
+    let mut site = KeyedCluster::new();
+    let (web, web_key) = site.guest("web");
+    site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [render]}}\n"));
+    site.serve();
+    let beta = &site.cluster.hosts[1];
+    for (pool, code) in [("cad", 7), ("render", 0)] {
+        let opened = beta.client(&["--pool", pool, "--open"]).run().code(0).text();
+        let key = opened.trim_end();
+        web.client(&["--hit", key, "--wait", AMPLE, "x"]).run().code(code);
+        beta.client(&["--close", key]).run().code(0);
+    }
+    site.cluster.stop();
+}
+
+#[test(wide("CPU time"))]
 fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
     let mut site = KeyedCluster::new();
     let [(web, web_key), (ann, ann_key)] = ["web", "ann"].map(|name| site.guest(name));

@@ -136,6 +136,22 @@ impl Guests {
     }
 }
 
+/// The answer of `host` to a message for an open Hit that its sender may not use.
+pub(super) fn refusal_of(host: &str, head: Head) -> Message {
+    if head.command != Command::Attach {
+        return Message::Disconnect(Disconnect::Forbidden);
+    }
+    Message::Placement(Placement {
+        hit: head.hit,
+        attempt: head.attempt,
+        refusal: Some(RefusalReason::Forbidden),
+        trouble: format!(
+            "your key may not use the pool of this Hit; add the pool to your entry under access, in the layout on {host}"
+        ),
+        ..Placement::default()
+    })
+}
+
 /// Checks a message from another local user in the services' group. Returns false if it was refused.
 pub(super) fn authorise_group_user(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &mut Message) -> bool {
     match message {

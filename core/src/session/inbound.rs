@@ -56,6 +56,12 @@ impl Session {
             {
                 self.on_occupied(now, occupied.current, occupied.calls);
             }
+            Message::Placement(placement)
+                if self.is_attaching() && placement.refusal == Some(RefusalReason::Forbidden) =>
+            {
+                self.trouble = placement.trouble;
+                self.end(Outcome::NoSlot(NoSlot::Refused(RefusalReason::Forbidden)));
+            }
             Message::Placement(placement) => {
                 self.on_worker_state(now, &placement);
                 if self.is_opener() {
