@@ -52,6 +52,12 @@ impl TemporaryBase {
         parent.join(format!("{SANDBOX_PREFIX}{}", std::process::id()))
     }
 
+    /// Whether `path` is in a directory that [`make`](Self::make) created for this process.
+    pub fn contains(path: &Path) -> bool {
+        let own = format!("{PREFIX}{}", std::process::id());
+        path.iter().any(|name| name.to_string_lossy().starts_with(&own))
+    }
+
     fn named(parent: &Path, prefix: &str) -> io::Result<Self> {
         remove_unused(parent, prefix);
         Self::create(parent, prefix, format!("{prefix}{}", std::process::id()))

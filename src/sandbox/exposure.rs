@@ -31,8 +31,13 @@ pub fn check_exposure(allowed: &Allowed, own: OwnFiles<'_>) -> Result<(), String
     let keys = keys.filter(|key| key.exists());
     let mut secrets: Vec<_> = keys.map(|key| ("secret key", key, "move the key")).collect();
     let sandboxes = TemporaryBase::path_for_sandboxes(&super::parent_of_homes());
+    let move_runtime = if TemporaryBase::contains(own.runtime) {
+        "move TMPDIR"
+    } else {
+        "move ZHIT_RUNTIME_DIR"
+    };
     secrets.extend([
-        ("runtime directory", own.runtime.to_owned(), "move ZHIT_RUNTIME_DIR"),
+        ("runtime directory", own.runtime.to_owned(), move_runtime),
         ("directories of other sandboxes", sandboxes, "move TMPDIR"),
     ]);
     for (what, place, remedy) in secrets {

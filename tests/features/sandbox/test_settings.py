@@ -150,6 +150,13 @@ def test_a_sandbox_that_would_reach_zhits_files_is_refused(site, flag, cause):
     says(site, f"worker --pool one {flag}", 2, f"cannot let the sandbox {cause}")
 
 
+def test_the_remedy_for_a_local_client_is_to_move_tmpdir(site):
+    site.env["TMPDIR"] = str(site.write("homes/file", "").parent)
+    says(site, f"{LOCAL} --allow-read homes", 2, "allow a narrower path, or move TMPDIR")
+    site.env["TMPDIR"] = str(site.write("moved/file", "").parent)
+    says(site, f"{LOCAL} --allow-read homes", 0, "")
+
+
 def test_a_sandbox_may_read_the_layout_and_use_a_neighbour_of_other_sandboxes(site, start_one):
     site.env["TMPDIR"] = str(site.write("homes/shared/file", "").parents[1])
     start_one("--allow-read", "layout.yaml", "--allow-read", "data", "--allow-write", "homes/shared")
