@@ -120,7 +120,12 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         return crate::term::json::line(&object).trim_end().to_owned();
     }
     let contents = [count(hosts, "host"), count(pools, "pool"), count(guests, "guest")];
-    let mut lines = vec![format!("{file} is valid: {}", contents.join(", "))];
+    let verdict = if options.fails() {
+        "would not start in full"
+    } else {
+        "is valid"
+    };
+    let mut lines = vec![format!("{file} {verdict}: {}", contents.join(", "))];
     if next.len() > 1 {
         let clusters: Vec<&str> = next.iter().map(|layout| layout.cluster.as_str()).collect();
         lines.push(format!("it has {} clusters: {}", clusters.len(), clusters.join(", ")));

@@ -62,6 +62,12 @@ pub struct CheckOptions {
     pub is_strict: bool,
 }
 
+impl CheckOptions {
+    pub(super) const fn fails(&self) -> bool {
+        self.is_strict && !self.refusals.is_empty()
+    }
+}
+
 /// Runs a command on its own thread, prints its error, and returns its exit code. The main thread handles signals.
 ///
 /// # Errors
@@ -334,7 +340,7 @@ fn check(options: &CheckOptions) -> Result<Exit, Failure> {
     for refusal in &options.refusals {
         term::note(&format_args!("check: {refusal}"));
     }
-    if options.refusals.is_empty() || !options.is_strict {
+    if !options.fails() {
         return Ok(Exit::Success);
     }
     term::error(

@@ -493,6 +493,7 @@ fn check_fails_for_each_pool_that_would_refuse_to_start() {
         let check = |flags: &[&str], layout: &str| host.zhit(&[&["check", "-"], flags].concat()).stdin(layout).run();
         let ended = check(&[], &layout).code(3).says("--no-strict");
         assert_eq!(ended.stderr.matches(cause).count(), 2, "{ended:?}");
+        assert!(ended.text().starts_with("stdin would not start in full:"), "{ended:?}");
         check(&["--no-strict"], &layout).code(0).says(cause);
         let object: serde_json::Value = serde_json::from_str(&check(&["--json"], &layout).code(3).text()).unwrap();
         assert!(object["refusals"][1].as_str().unwrap().contains(cause), "{object}");
