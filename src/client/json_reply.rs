@@ -44,10 +44,8 @@ pub(super) fn write_body(body: &[u8], out: &mut impl Write) -> io::Result<()> {
         return Ok(serde_json::to_writer(out, text)?);
     }
     out.write_all(b",\"body_hex\":\"")?;
-    let digit = |number: u8| b"0123456789abcdef"[usize::from(number)];
     for part in body.chunks(HEX_STEP_BYTES) {
-        let digits: Vec<_> = part.iter().map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect();
-        out.write_all(digits.as_flattened())?;
+        out.write_all(json::hex(part).as_bytes())?;
     }
     out.write_all(b"\"")
 }

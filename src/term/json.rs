@@ -34,6 +34,13 @@ pub const fn null_if_empty(text: &str) -> Option<&str> {
     if text.is_empty() { None } else { Some(text) }
 }
 
+/// The value for a key that ends in `_hex`.
+pub fn hex(bytes: &[u8]) -> String {
+    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
+    let digits = bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+    digits.collect()
+}
+
 /// Milliseconds for a key that ends in `_ms`, exact to the microsecond.
 pub fn millis(span: Duration) -> f64 {
     span.as_micros() as f64 / 1e3
