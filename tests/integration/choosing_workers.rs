@@ -130,7 +130,7 @@ fn a_dry_run_lists_the_workers_and_runs_nothing() {
 fn an_except_that_can_never_match_is_refused() {
     let host = Host::serving(1, &["--on-broadcast", "touch $ROOM/ran"]);
     for (pattern, why) in [
-        ("alfa*", "it matches no host; known hosts: alpha"),
+        ("alfa*", "it matches no host; remove it, or name one of these: alpha"),
         ("alpha[1-3]/w1", "it matches no host"),
         ("alpha/1", "workers are called w1"),
         ("*/default", "workers are called w1"),

@@ -187,7 +187,7 @@ impl Coprocess {
             Ends::Framed(Framing::Lines) => {
                 "; for replies of several lines, use --request-end instead of --framing lines"
             }
-            Ends::Framed(_) => "",
+            Ends::Framed(_) => "; send other output to stderr",
         }
     }
 
