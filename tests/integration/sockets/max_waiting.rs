@@ -101,13 +101,18 @@ fn server_pids(site: &SocketHost) -> Vec<u32> {
 
 /// Sends a burst of callers, and returns the `expected` number that are not refused.
 fn waiting_of_burst(site: &SocketHost, expected: u32) -> Vec<Client> {
-    let mut burst: Vec<_> = (0..10).map(|_| caller(site)).collect();
-    while burst.len() > expected as usize {
-        let next = eventually("a refusal", || burst.iter().position(Client::has_input));
-        assert_refused(burst.remove(next), "1");
+    waiting_of_burst_behind(site, Vec::new(), expected)
+}
+
+/// Like [`waiting_of_burst`], but these `callers` already wait, and count towards `expected`.
+fn waiting_of_burst_behind(site: &SocketHost, mut callers: Vec<Client>, expected: u32) -> Vec<Client> {
+    callers.extend((0..10).map(|_| caller(site)));
+    while callers.len() > expected as usize {
+        let next = eventually("a refusal", || callers.iter().position(Client::has_input));
+        assert_refused(callers.remove(next), "1");
     }
     wait_for_waiting(site, expected);
-    burst
+    callers
 }
 
 #[test]
@@ -123,11 +128,15 @@ fn the_limit_holds_while_a_crashed_server_restarts() {
         let lost = eventually("the lost Hit", || holders.iter().position(Client::has_input));
         holders.remove(lost);
         site.host.wait_for("the free slot", |pong| pong.workers[0].busy == 1);
-        // Until the broker hears of the crash, it leases the free slot, which then counts as busy.
         eventually("the new server", || {
             (!server_pids(&site).contains(&killed)).then_some(())
         });
-        let waiting = waiting_of_burst(&site, 2);
+        // The free slot takes a caller or a lease, and counts as busy until it has declined for lack of a server.
+        let first = caller(&site);
+        site.host.wait_for("the declined lease", |pong| {
+            pong.queued == 1 && pong.workers[0].busy == 1
+        });
+        let waiting = waiting_of_burst_behind(&site, vec![first], 2);
         fs::remove_file(site.host.room().join("slow")).unwrap();
         drop(holders);
         finish(waiting);
