@@ -302,6 +302,16 @@ static inline zhit_answer zhit_lost_(const char *reason, uint64_t answered, uint
     return answer;
 }
 
+/** Extends the reason, which is the end of `body`. Without memory, it stays as it is. */
+static inline void zhit_add_rewind_advice_(zhit_call_ *call, zhit_answer *answer) {
+    static const char advice[] = "; the request did not run, but its stream was read, so rewind it before you retry";
+    if (zhit_reserve_(&call->body, &call->size, call->length + sizeof advice)) {
+        memcpy(call->body + call->length, advice, sizeof advice);
+        answer->text = call->body + call->length - answer->length;
+        answer->length += sizeof advice - 1;
+    }
+}
+
 /** Sends the request on the current connection, and returns its answer. The text may point into `body`. */
 static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
     zhit_shared_ *shared = call->client->shared;
@@ -329,6 +339,9 @@ static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
         answer.code = is_busy && call->has_used_pieces ? 6 : answer.code;
         answer.answered = zhit_get_number_(call->body + 4, 8);
         answer.may_have_run = zhit_get_number_(call->body + 12, 8);
+        if (is_busy && call->has_used_pieces) {
+            zhit_add_rewind_advice_(call, &answer);
+        }
     } else {
         zhit_end_request_(call);
         answer.answered = ++shared->answered;

@@ -53,7 +53,7 @@ def test_a_download_throws_only_if_the_method_asks_for_that(address, pool, metho
 
 
 def test_a_method_that_returns_with_a_bad_ostream_fails(page):
-    with raises(zhit.Raised, "its std::ostream has gone bad"):
+    with raises(zhit.Raised, "its std::ostream has gone bad; to find the failed write"):
         page.spoil(False)
     with raises(zhit.Raised, "the method's error"):
         page.spoil(True)

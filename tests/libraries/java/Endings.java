@@ -64,7 +64,7 @@ final class Endings {
         byte[] opened = frame('E', "{\"value\":null,\"close\":true,\"exit\":true}\n");
         withMock(hit -> {
             Zhit.Lost lost = Retries.thrown(Zhit.Lost.class, () -> hit.with(() -> Retries.thrown(Zhit.Failed.class, () -> hit.call("slow"))));
-            assert lost.reason.startsWith("cannot commit") : lost;
+            assert lost.reason.startsWith("cannot commit") && lost.reason.endsWith("error outside with") : lost;
         }, opened, failure(124), frame('E', "{\"value\":null}\n"));
     }
 

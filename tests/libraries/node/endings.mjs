@@ -54,6 +54,9 @@ for (const [work, outcome] of [
   await assert.rejects(transaction(work), Lost);
   await expect(outcome);
 }
+await assert.rejects(transaction(abort("name")), /catch that call's error outside Instance\.with/);
+await expect("Lost");
+await assert.rejects(Instance.open({ ask: () => {} }), /replace ask on a Hit/);
 await assert.rejects(
   Instance.with(orders, ["unsaveable"], {}, () => {}),
   { type: "OSError" },

@@ -168,7 +168,9 @@ struct download : sequential {
     }
     void finish() {
         if (stream.bad() && std::uncaught_exceptions() == 0) { /* an exception says more */
-            zhit_raise(call, "StreamFailed", "cannot send the whole output of %s: its std::ostream has gone bad",
+            zhit_raise(call, "StreamFailed",
+                       "cannot send the whole output of %s: its std::ostream has gone bad; to find the failed write, "
+                       "call exceptions(std::ios::badbit), or call clear() if the output is complete",
                        method->plain);
         }
         sync();
