@@ -46,8 +46,12 @@ UPGRADE_STEPS: dict[str, list[Edit]] = {
     "Use the new recipe, or `--no-fail-on-stderr`": [
         Edit("tests/system/recipes.md", "zhit worker --pool draw ", "zhit worker --pool draw --no-fail-on-stderr "),
     ],
+    "Write `zhit::then(close, check)`, or `zhit::then(sqlite3_finalize, [](int) {})` to ignore the result": [
+        Edit("docs/c.md", '"Database", sqlite3_close)', '"Database", zhit::then(sqlite3_close, check))'),
+        Edit("docs/c.md", '"Query", sqlite3_finalize)', '"Query", zhit::then(sqlite3_finalize, [](int) {}))'),
+    ],
     "Pass 5 or 6 first": [Edit("tests/libraries/dotnet/Basics.cs", 'new Zhit.Busy("another', 'new Zhit.Busy(5, "another')],
-    "The message about them now names the opposite flag": [
+    "If a script matches the message about them, expect that flag in it": [
         Edit("docs/programs.md", "2 failed (--fail-fast)", "2 failed; to continue after a failure, pass --no-fail-fast"),
     ],
 }
