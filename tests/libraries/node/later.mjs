@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { Hit, Instance } from "../../../libraries/node/zhit.mjs";
+import { Busy, Hit, Instance, Lost } from "../../../libraries/node/zhit.mjs";
 
 const [bank, native] = process.argv.slice(2);
 
@@ -34,13 +34,16 @@ await assert.rejects(around("work", new Hit(bank, { timeout: "3s" })), { name: "
 assert.throws(() => first.get(), /may have run/);
 assert.deepEqual(await events(), ["first", "rollback"]);
 
-const control = new AbortController();
-const aborted = around("work", bank, { signal: control.signal });
-while (!fs.existsSync("events")) await setTimeout(10);
-control.abort();
-await assert.rejects(aborted, { name: "AbortError" });
-assert.throws(() => first.get(), /may have run/);
-assert.deepEqual(await events(), ["first", "rollback"]);
+// A page may abort its other Hits with the first error, which says nothing about their calls.
+for (const reason of [new Error("gone"), new Busy("another pool is full"), new Lost("another Hit did not run")]) {
+  const control = new AbortController();
+  const aborted = around("work", bank, { signal: control.signal });
+  while (!fs.existsSync("events")) await setTimeout(10);
+  control.abort(reason);
+  await assert.rejects(aborted, (error) => error === reason);
+  assert.throws(() => first.get(), /may have run/);
+  assert.deepEqual(await events(), ["first", "rollback"]);
+}
 
 await assert.rejects(around("crash"), { name: "Lost" });
 assert.throws(() => last.get(), /may have run/);
