@@ -7,6 +7,7 @@ import sys
 
 import fixtures
 import pytest
+from common import frame
 from quits import check_quits
 from support import LIBRARIES, PATIENCE, eventually, free_port
 
@@ -88,6 +89,15 @@ def test_after_a_crash_or_deadline_all_calls_may_have_run_and_none_commits(site,
 def test_no_call_ran_after_busy(site):
     lines = run(site, "cart", site.listener("--pool", "none", "--wait", "100ms"))
     assert lines[0].startswith("Busy")
+    assert fates(lines[1:]) == ["it did not run"] * 3
+
+
+def test_no_call_ran_if_the_listener_says_so(site):
+    serve(site, "python")
+    relay = Relay(listen(site))
+    relay.forward = lambda listener, data: listener.sendall(frame(b"H", b"unknown=option"))
+    lines = run(site, "cart", relay.address)
+    assert lines[0].startswith("Lost 2")
     assert fates(lines[1:]) == ["it did not run"] * 3
 
 

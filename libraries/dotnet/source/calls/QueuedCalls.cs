@@ -12,7 +12,6 @@ private sealed class QueuedCalls : IQueuedCalls
     private readonly Zhit _hit;
     private readonly List<Entry> _entries = new List<Entry>(); // Also the lock: a block may queue calls from several threads.
     private bool _isSealed;
-    private bool _mayHaveRun; // Applies to the calls without a reply.
     private Exception _failure; // What Later has thrown.
 
     public QueuedCalls(Zhit hit)
@@ -21,6 +20,9 @@ private sealed class QueuedCalls : IQueuedCalls
     }
 
     public CancellationToken Token { get; private set; }
+
+    // Applies to the calls without a reply.
+    public bool MayHaveRun { get; set; }
 
     public bool WantsCatalog
     {
@@ -80,20 +82,14 @@ private sealed class QueuedCalls : IQueuedCalls
         return all;
     }
 
-    public void OnSent()
-    {
-        _mayHaveRun = true;
-    }
-
     // Throws the first error.
     public void OnReply(ReplyReader reply)
     {
-        OnSent();
         var closeError = reply.FinishWithError();
         var pieces = reply.Pieces;
         if (closeError != null && reply.Json("ran") == null && pieces.Count == 0)
         {
-            _mayHaveRun = false;
+            MayHaveRun = false;
             var text = "cannot run later: the server does not know the request `all`; upgrade its library to zhit 0.18.0 or newer: ";
             throw new Raised(closeError.Names.ToArray(), text + closeError.Text, closeError.Traceback);
         }
@@ -108,7 +104,7 @@ private sealed class QueuedCalls : IQueuedCalls
 
         lock (_entries)
         {
-            _mayHaveRun = false;
+            MayHaveRun = false;
             for (var i = 0; i < pieces.Count; i++)
             {
                 _entries[i].HasFailed = i == failed;
@@ -144,7 +140,7 @@ private sealed class QueuedCalls : IQueuedCalls
             if (entry.Reply == null)
             {
                 var cause = _failure == null ? "its block has not run yet; return the placeholder from the block, and read it afterwards"
-                    : (entry.HasFailed ? "it failed: " : _mayHaveRun ? "it may have run: " : "it did not run: ") + _failure.Message;
+                    : (entry.HasFailed ? "it failed: " : MayHaveRun ? "it may have run: " : "it did not run: ") + _failure.Message;
                 throw new InvalidOperationException("cannot get the result of " + entry.Name + ": " + cause, _failure);
             }
 

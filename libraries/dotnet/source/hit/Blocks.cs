@@ -97,17 +97,16 @@ private async Task<ReplyReader> SendBlockAsync(RequestWriter request, QueuedCall
 {
     var reply = new ReplyReader(this, null, false) { Pieces = new List<ReplyReader>() };
     var transfer = new Transfer(request.Finish(Array.Empty<long>()), reply, null, isAsync, calls.Token) { IsLast = !calls.Token.CanBeCanceled };
+    calls.MayHaveRun = true; // First, because a thread's abort can come at any point.
     try
     {
         await RunAsync(transfer).ConfigureAwait(false);
     }
-    catch (Exception error)
+    catch (Exception)
     {
-        if (_connection != null && !(error is Busy))
-        {
-            calls.OnSent();
-        }
-
+        // Unless it is Lost, the end of the Hit is Busy or a failure to connect.
+        var lost = _over as Lost;
+        calls.MayHaveRun = transfer.HasBegun && (lost != null ? lost.MayHaveRun > 0 : _over == null);
         throw;
     }
 
