@@ -61,7 +61,8 @@ impl Keys {
     fn add_keys(&mut self, command: &'static str, value: &Value, path: &str, keys: &mut BTreeSet<String>) {
         match value {
             Value::Object(_) if !path.is_empty() && value["kind"].is_string() => self.add_object(command, value),
-            Value::Object(entries) => {
+            // libraries/call-extensions.md specifies the keys inside `types`.
+            Value::Object(entries) if path != "types" => {
                 for (key, value) in entries {
                     let path = if path.is_empty() {
                         key.clone()
@@ -123,6 +124,7 @@ fn add_keys_of_calls(keys: &mut Keys) {
     for method in ["create", "numbers", "fail"] {
         keys.add("client", &host.client(&["--json", "--call", method]).run());
     }
+    keys.add("client", &host.client(&["--json", "--methods"]).run());
     host.stop();
 }
 
