@@ -197,6 +197,18 @@ impl Description {
         self.lineage(class).contains(&base)
     }
 
+    /// Returns the classes that the name in a handle identifies. Python numbers types with the same name from 2, but
+    /// their handles have no numbers.
+    pub fn recognisable_classes(&self) -> impl Iterator<Item = usize> {
+        let may_have_namesake = |name: &str| {
+            let mut names = (self.classes.iter().map(|one| &one.name))
+                .chain(self.records.iter().map(|one| &one.name))
+                .chain(self.enums.iter().map(|one| &one.name));
+            self.server == Server::Python && names.any(|other| other.strip_suffix('2') == Some(name))
+        };
+        (0..self.classes.len()).filter(move |class| !may_have_namesake(&self.classes[*class].name))
+    }
+
     /// Returns the methods that a handle of this class runs, including inherited ones. A class's method hides those of
     /// its ancestors, and among unrelated bases the first one wins.
     pub fn methods_of(&self, class: usize) -> Vec<&Method> {
@@ -237,8 +249,7 @@ impl Description {
         method.sends_pieces || (self.server == Server::Python && may_yield_bytes)
     }
 
-    /// Whether `later` offers a method. Its one request has no room for uploads, downloads or generators, and it
-    /// reports no progress.
+    /// Whether `later` offers a method. Its one request has no room for uploads, downloads or generators.
     pub fn can_run_later(&self, method: &Method) -> bool {
         method.upload().is_none()
             && !method.sends_pieces
@@ -307,7 +318,6 @@ impl Reader<'_> {
                 Type::parse(&listed.result, self.declared)
             },
             sends_pieces: listed.pieces,
-            reports_progress: listed.progress,
             takes_more: listed.more,
         }
     }
@@ -374,6 +384,16 @@ mod tests {
         assert_eq!(description.lineage(0), [0, 1, 3, 2]);
         assert_eq!(description.lineage(3), [3]);
         assert_eq!(description.methods_of(0), [&description.classes[2].methods[0]]);
+    }
+
+    #[test]
+    fn a_python_class_with_a_namesake_is_not_recognisable() {
+        let classes = ["Doc", "Doc3", "Sha", "Sha256", "Page", "Page2"].map(|name| json!({"name": name}));
+        for (language, expected) in [("python", vec![1, 2, 3, 5]), ("c", vec![0, 1, 2, 3, 4, 5])] {
+            let types = json!({"language": language, "methods": [], "classes": classes, "records": [{"name": "Doc2"}]});
+            let description = Description::parse(&types).unwrap();
+            assert_eq!(description.recognisable_classes().collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]

@@ -160,21 +160,13 @@ impl Writer<'_> {
 
     /// Writes the method that gives a handle the interface of its actual class.
     fn wrapper(&mut self) {
-        let classes = &self.description.classes;
         self.code
             .open("private static Object wrap(String name, Zhit.Handle handle)");
         self.code.open("switch (name)");
-        for (index, class) in classes.iter().enumerate() {
-            // Python numbers classes that have the same name, but the names in their handles have no numbers.
-            if !classes
-                .iter()
-                .any(|other| other.name.strip_suffix('2') == Some(&class.name))
-                || self.description.server == crate::Server::C
-            {
-                let stub = &self.spelling.owner(Some(index)).stub;
-                self.code
-                    .line(&format!("case {}: return new {stub}(handle);", quote(&class.name)));
-            }
+        for class in self.description.recognisable_classes() {
+            let name = quote(&self.description.classes[class].name);
+            let stub = &self.spelling.owner(Some(class)).stub;
+            self.code.line(&format!("case {name}: return new {stub}(handle);"));
         }
         self.code.line("default: return null;");
         self.code.close();

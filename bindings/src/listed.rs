@@ -25,7 +25,6 @@ pub(crate) struct Method {
     pub parameters: Vec<Parameter>,
     pub result: String,
     pub pieces: bool,
-    pub progress: bool,
     pub more: bool,
 }
 

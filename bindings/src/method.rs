@@ -15,8 +15,6 @@ pub struct Method {
     pub result: Type,
     /// Whether a C server streams output, which the caller downloads beside the result.
     pub sends_pieces: bool,
-    /// Whether a C server reports its progress.
-    pub reports_progress: bool,
     /// Whether Python takes extra positional arguments. A call that has some must pass all of [`Method::positions`]
     /// by position, guarded by `names`.
     pub takes_more: bool,

@@ -8,7 +8,7 @@ mod types;
 use self::methods::Code;
 use self::spelling::{block, field_names, key, list, object, property, quote, quote_all};
 use self::types::{Interfaces, Position, Types, written};
-use crate::{Description, Enum, Method, Options, Record, Server};
+use crate::{Description, Enum, Method, Options, Record};
 
 /// The npm package.
 const CLIENT: &str = "zhit";
@@ -108,41 +108,32 @@ fn class(types: &Types, index: usize) -> Vec<String> {
     declarations
 }
 
-/// Lists each class with its ancestors. If two Python classes have the same name, the server numbers the second, but
-/// their handles look alike. Such a name is left out, so that `of` accepts it.
+/// Lists each class whose handles are recognisable, with its ancestors.
 fn lineages(description: &Description) -> String {
     let name = |index: usize| description.classes[index].name.as_str();
-    let is_ambiguous = |index: usize| {
-        let mut numbers = description
-            .classes
-            .iter()
-            .filter_map(|other| other.name.strip_prefix(name(index)));
-        description.server == Server::Python && numbers.any(|number| number.parse::<usize>().is_ok())
-    };
-    let entries = (0..description.classes.len())
-        .filter(|index| !is_ambiguous(*index))
-        .map(|index| {
-            let lineage = quote_all(description.lineage(index).into_iter().map(name));
-            format!("[{}, {lineage}]", quote(name(index)))
-        });
+    let entries = description.recognisable_classes().map(|index| {
+        let lineage = quote_all(description.lineage(index).into_iter().map(name));
+        format!("[{}, {lineage}]", quote(name(index)))
+    });
     format!("const $lineages = new Map<string, string[]>([{}]);", list(entries))
 }
 
 /// Both functions copy the declared fields, so no other property of the caller's object reaches the server.
-fn record(types: &Types, record: &Record, name: &str) -> [String; 3] {
-    let keys = field_names(record.fields.iter().map(|field| field.name.as_str()));
+fn record(types: &Types, record: &Record, name: &str) -> [String; 4] {
+    let names = record.fields.iter().map(|field| field.name.as_str());
+    let keys = field_names(names.clone());
     let fields = || record.fields.iter().zip(&keys);
     let declared =
         fields().map(|(field, own)| format!("{}: {};", key(own), types.spell(&field.kind, Position::Result)));
     let read = fields().map(|(field, own)| {
-        let missing = if field.is_optional { " ?? null" } else { "" };
+        let value = if field.is_optional {
+            format!("$optionalField(fields, {}, $fields_{name})", quote(&field.name))
+        } else {
+            format!("fields[{}]", quote(&field.name))
+        };
         let place = quote(&format!("{}.{}", record.name, field.name));
         let reader = types.reader(&field.kind);
-        format!(
-            "{}: {reader}(fields[{}]{missing}, {place}),",
-            key(own),
-            quote(&field.name)
-        )
+        format!("{}: {reader}({value}, {place}),", key(own))
     });
     let sent = object(fields().map(|(field, own)| {
         let value = written(types.writer(&field.kind), false, property("record", own));
@@ -163,6 +154,7 @@ fn record(types: &Types, record: &Record, name: &str) -> [String; 3] {
     };
     [
         block(&format!("export interface {name}"), declared),
+        format!("const $fields_{name} = {};", quote_all(names)),
         block(
             &format!("function $read_{name}(value: unknown, place: string): {name}"),
             [

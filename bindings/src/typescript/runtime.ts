@@ -53,9 +53,12 @@ class $Pending<T> extends $Wrapper<zhit.Later> implements Pending<T> {
 }
 
 /** Accepts a class that this module does not know, because it may derive from the wanted one. */
+function $mayBe(handle: zhit.Handle, wanted: string): boolean {
+  return $lineages.get(handle.class.replace(/^.*[:.]/, ""))?.includes(wanted) ?? true;
+}
+
 function $checkClass(handle: zhit.Handle, wanted: string): zhit.Handle {
-  const lineage = $lineages.get(handle.class.replace(/^.*[:.]/, ""));
-  if (!lineage || lineage.includes(wanted)) return handle;
+  if ($mayBe(handle, wanted)) return handle;
   throw new TypeError(`cannot use the handle of ${handle.class} as ${wanted}: it does not derive from that class`);
 }
 
@@ -81,7 +84,9 @@ function $positional(method: string, names: string[], values: unknown[], rest: r
 type $Reader<T> = (value: unknown, place: string) => T;
 
 function $mismatch(value: unknown, place: string, wanted: string): never {
-  const found = value instanceof zhit.Value ? value.type : value == null ? value : Object(value).constructor?.name;
+  let found = value == null ? value : Object(value).constructor?.name;
+  if (value instanceof zhit.Value) found = value.type;
+  if (value instanceof zhit.Handle) found = `a handle of ${value.class}`;
   throw new TypeError(
     `cannot read ${place}: expected ${wanted}, but got ${found}; the method has run. ` +
       "Generate this module again, or correct the type that the server declares",
@@ -92,9 +97,9 @@ function $readAny(value: unknown, _place: string): unknown {
   return value;
 }
 
-/** Bytes are the output of a method that streams. They must not get lost. */
+/** A newer server may add a result. But bytes are the output of a method that streams, and a generator has yet to run. */
 function $readVoid(value: unknown, place: string): void {
-  if (Buffer.isBuffer(value)) $mismatch(value, place, "no result");
+  if (Buffer.isBuffer(value) || Symbol.asyncIterator in Object(value)) $mismatch(value, place, "no result");
 }
 
 /** Unpacks the common scalars of numpy. */
@@ -116,15 +121,17 @@ function $readBoolean(value: unknown, place: string): boolean {
 function $readNumber(value: unknown, place: string): number {
   if (typeof value === "number") return value;
   const scalar = $scalarOf(value);
-  return ["number", "bigint", "boolean"].includes(typeof scalar) ? Number(scalar) : $mismatch(value, place, "a number");
+  if (typeof scalar === "number" || typeof scalar === "boolean") return Number(scalar);
+  const isExact = typeof scalar === "bigint" && Number.isFinite(Number(scalar)) && BigInt(Number(scalar)) === scalar;
+  return isExact ? Number(scalar) : $mismatch(value, place, "a number");
 }
 
 function $readInteger(value: unknown, place: string): Integer {
   if (Number.isSafeInteger(value)) return value as number;
   const scalar = $scalarOf(value);
+  if (typeof scalar === "bigint" && !Number.isSafeInteger(Number(scalar))) return scalar;
   const number = $readNumber(scalar, place);
-  if (Number.isSafeInteger(number)) return number;
-  return typeof scalar === "bigint" ? scalar : $mismatch(value, place, "an integer");
+  return Number.isSafeInteger(number) ? number : $mismatch(value, place, "an integer");
 }
 
 function $readText(value: unknown, place: string): string {
@@ -211,6 +218,12 @@ function $fieldsOf(value: unknown, place: string): Record<string, unknown> {
   return isPlain ? fields : $mismatch(value, place, "an object");
 }
 
+/** A field that may be null may also be missing, unless an unknown field suggests that it has been renamed. */
+function $optionalField(fields: Record<string, unknown>, name: string, names: string[]): unknown {
+  if (Object.hasOwnProperty.call(fields, name)) return fields[name];
+  return Object.keys(fields).every((key) => names.includes(key)) ? null : undefined;
+}
+
 /** Converts in place, because the client remembers the order of this object's keys. */
 function $readObject<T>(read: $Reader<T>): $Reader<Record<string, T>> {
   return (value, place) => {
@@ -249,8 +262,11 @@ function $readGenerator<T>(read: $Reader<T>): $Reader<AsyncGenerator<T, unknown,
   };
 }
 
-function $readHandle<T>(Type: new (handle: zhit.Handle) => T): $Reader<T> {
-  return (value, place) => (value instanceof zhit.Handle ? new Type(value) : $mismatch(value, place, "a handle"));
+function $readHandle<T>(Type: new (handle: zhit.Handle) => T, name: string): $Reader<T> {
+  return (value, place) =>
+    value instanceof zhit.Handle && $mayBe(value, name)
+      ? new Type(value)
+      : $mismatch(value, place, `a handle of ${name}`);
 }
 
 function $readMember<T extends string>(names: T[]): $Reader<T> {

@@ -159,7 +159,11 @@ impl<'a> Types<'a> {
                 _ => format!("$readMap({}, {})", self.reader(key), self.reader(value)),
             },
             Type::Tuple(items) => format!("$readTuple({})", list(items.iter().map(|item| self.reader(item)))),
-            Type::Handle(index) => format!("$readHandle<{0}>($Class_{0})", self.classes[*index].direct),
+            Type::Handle(index) => format!(
+                "$readHandle<{0}>($Class_{0}, {1})",
+                self.classes[*index].direct,
+                quote(&self.description.classes[*index].name)
+            ),
             Type::Record(index) => format!("$read_{}", self.records[*index]),
             Type::Enum(index) if self.may_be_number(*index) => format!("$readOrNumber($read_{})", self.enums[*index]),
             Type::Enum(index) => format!("$read_{}", self.enums[*index]),

@@ -29,6 +29,13 @@ import { Native } from "./stale.mjs";
 
 await Instance.with(process.argv[2], [], {}, (instance) => Native.of(instance).mode({ value: 1 })).catch(console.log);
 """
+STALE_RECORD = """
+import { Instance } from "zhit";
+import { Native } from "./renamed.mjs";
+
+const value = [{ text: "tea", box: [0, 0], size: 9, color: "red" }];
+await Instance.with(process.argv[2], [], {}, (instance) => Native.of(instance).words({ value })).catch(console.log);
+"""
 
 
 def host(name: str) -> list[Word]:
@@ -84,6 +91,12 @@ def test_a_cpp_server_refuses_flags_whose_bits_have_changed(site):
     site.write("stale.mjs", (site.folder / "native.mjs").read_text().replace('["write", BigInt("2")]', '["write", BigInt("1")]'))
     address = serve(site, "flags", fixtures.c(FILES / "native.cpp"))
     assert "combines write, which is 2 in the server" in site.run("node", site.write("flags.mjs", STALE_FLAGS), address)
+
+
+def test_a_renamed_optional_field_does_not_become_null(site):
+    site.write("renamed.mjs", (site.folder / "native.mjs").read_text().replace('"size"', '"height"'))
+    address = serve(site, "fields", fixtures.c(FILES / "native.cpp"))
+    assert "cannot read Word.size" in site.run("node", site.write("record.mjs", STALE_RECORD), address)
 
 
 @pytest.mark.needs("module numpy")

@@ -10,4 +10,5 @@ await Instance.with(process.env["ADDRESS"]!, [], {}, async (instance) => {
   await assert.rejects(release.move_positional({ a: 7, b: 2 }), /its parameter a has moved from position 1 to 2/);
   await assert.rejects(release.rename_parameter({ old: 1 }), /unexpected keyword argument 'old'/);
   await assert.rejects(release.old_name(), /the class has no such method/);
+  await assert.rejects(release.tidy(), /expected no result/);
 });

@@ -98,6 +98,9 @@ class Shop:
     def as_float(self, value: object) -> float:
         return self._echo(value)
 
+    def as_basket(self, value: object) -> Basket:
+        return self._echo(value)
+
     def as_items(self, value: list[object]) -> Iterator[Size]:
         yield from self._echo(value)
 
@@ -134,6 +137,9 @@ class Before:
     def old_name(self) -> None:
         pass
 
+    def tidy(self) -> None:
+        pass
+
 
 class After:
     def move(self, b: int, a: int) -> int:
@@ -147,3 +153,6 @@ class After:
 
     def new_name(self) -> None:
         pass
+
+    def tidy(self) -> Iterator[int]:
+        yield 1

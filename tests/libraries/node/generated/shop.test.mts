@@ -67,10 +67,19 @@ check("an int stays an int, and a float a float", async (shop) => {
 
 check("a result that contradicts its annotation throws", async (shop) => {
   await assert.rejects(shop.as_float({ value: null }), /the result of as_float: expected a number, but got null/);
+  for (const value of [2n ** 60n + 1n, 10n ** 400n]) {
+    await assert.rejects(shop.as_float({ value }), /expected a number, but got BigInt/);
+  }
   const items = await shop.as_items({ value: [new Value("enum", "LARGE", { class: "shop:Size" }), 7, 8] });
   assert.deepEqual(await items.next(), { done: false, value: "LARGE" });
   await assert.rejects(items.next(), /expected one of SMALL, LARGE, but got Number/);
   assert.equal((await items.next()).done, true);
+});
+
+check("a handle of another class throws", async (shop) => {
+  await shop.as_basket({ value: await shop.basket() });
+  const error = /expected a handle of Basket, but got a handle of shop:Cart/;
+  await assert.rejects(shop.as_basket({ value: await shop.cart() }), error);
 });
 
 check("each kind of parameter gets its argument", async (shop) => {
