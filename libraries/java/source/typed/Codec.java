@@ -7,7 +7,7 @@ public static class Codec<T> {
     /** Any value, unconverted. */
     public static final Codec<Object> ANY = new Codec<>(Object.class, value -> value, null);
 
-    /** No result. A value from a newer server is dropped. */
+    /** No result. A value from a newer server is dropped, except for bytes and generators. */
     public static final Codec<Void> VOID = new Codec<>(Object.class, Forms::drop, null);
 
     /** A boolean. */

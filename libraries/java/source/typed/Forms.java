@@ -2,7 +2,11 @@
 private static final class Forms {
     private static final DateTimeFormatter TIME = DateTimeFormatter.ofPattern("HH:mm:ss.SSSSSS", Locale.ROOT);
 
+    /** Bytes are the output of a method that streams, and a generator has yet to run. */
     static Void drop(Object value) {
+        if (value instanceof byte[] || value instanceof Generator) {
+            throw new ClassCastException("expected no result, got " + Converter.describe(value));
+        }
         Batches.releaseHandles(value);
         return null;
     }

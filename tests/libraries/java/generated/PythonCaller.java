@@ -88,6 +88,8 @@ final class PythonCaller {
         Checks.fails(Zhit.Raised.class, "has moved", () -> shop.divide(6, 3));
         Checks.fails(Zhit.Raised.class, "TypeError", () -> shop.negate(1));
         Checks.fails(Zhit.Raised.class, "AttributeError", shop::total);
+        Checks.fails(ClassCastException.class, "expected no result", shop::export);
+        Checks.fails(ClassCastException.class, "expected no result", shop::tidy);
     }
 
     static void later(Zhit.Builder builder) throws IOException {

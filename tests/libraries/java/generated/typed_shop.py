@@ -129,9 +129,15 @@ class First:
     def total(self) -> int:
         return 1
 
+    def export(self) -> None:
+        pass
+
+    def tidy(self) -> None:
+        pass
+
 
 class Second:
-    """Moves the parameters of two methods, and renames a parameter and a method."""
+    """Moves the parameters of two methods, renames a parameter and a method, and adds two results."""
 
     def subtract(self, b: int, a: int) -> int:
         return a - b
@@ -144,3 +150,9 @@ class Second:
 
     def grand_total(self) -> int:
         return 1
+
+    def export(self) -> bytes:
+        return b"report"
+
+    def tidy(self) -> Iterator[int]:
+        yield 1
