@@ -6,7 +6,7 @@
 #include <ostream>
 #include <set>
 
-enum class Color : uint8_t { red, green, unlisted = 7 };
+enum class Color : uint8_t { red = 0, green = 1, unlisted = 7 };
 enum class Mode : uint8_t { read = 1, write = 2 };
 enum class Wide : int64_t { low = 1, high = int64_t{1} << 60 };
 struct Word {
