@@ -33,7 +33,7 @@ const WAKER: Id = Id(0);
 /// This bit of epoll's data marks a client's second descriptor. Ids never grow that large.
 const SECOND: u64 = 1 << 63;
 
-/// What epoll reports about one descriptor of a client.
+/// The events of one descriptor of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Readiness {
     pub(super) id: Id,
@@ -188,7 +188,7 @@ impl<T: Watched> Table<T> {
         due.map(|(_, id)| *id).collect()
     }
 
-    /// Waits for events. Returns those of clients, and whether the waker is readable.
+    /// Waits for events. Returns the clients' events, and whether the waker is readable.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> Result<(Vec<Readiness>, bool), String> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS_MAX);
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());

@@ -1,4 +1,4 @@
-"""What a `later` block works with in place of its instance and results. Using one as a value raises, since any answer could be wrong."""
+"""The placeholders for the instance and results of a `later` block. Using one as a value raises, since any answer could be wrong."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ VERSIONS = {
     "@types/node": "20.19.43",
 }
 INSTALL_SECONDS = 600
-# What `--strict` leaves out, and what Node needs to run a file by stripping its types.
+# The checks that `--strict` omits, and the options that Node needs to run a file by stripping its types.
 STRICTEST = """--strict --noUnusedLocals --noUnusedParameters --noImplicitReturns --noImplicitOverride --noUncheckedIndexedAccess
     --noPropertyAccessFromIndexSignature --exactOptionalPropertyTypes --verbatimModuleSyntax --erasableSyntaxOnly --isolatedModules"""
 

@@ -4,7 +4,7 @@
 
 use super::{Call, CallKind};
 
-/// What the frames have said about one request.
+/// The calls of one request, as its frames report them.
 #[derive(Debug, Default)]
 pub(crate) struct FramedCalls {
     latest: Call,
