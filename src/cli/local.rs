@@ -13,8 +13,8 @@ use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
 use crate::layout::{FixedSettings, Handler, Layout, Settings};
 use crate::net::Context;
-use crate::os::RoleThread;
 use crate::os::signals::Stop;
+use crate::os::{RoleThread, clock};
 use crate::runtime;
 use crate::runtime::RuntimeDir;
 use crate::term::exit::Failure;
@@ -107,8 +107,10 @@ fn run_in(
         let reread = || Ok(worker_options.clone());
         worker::serve(&worker_options, of_worker.as_ref(), open, reread, &worker_context, stop)
     })?;
-    let run_client = || client::run(options, &context, &place, stop);
-    let client_result = run_client();
+    let early_end = foreground
+        .as_deref()
+        .and_then(|one| wait_for_server(one, options.hit.wait, stop));
+    let client_result = early_end.unwrap_or_else(|| client::run(options, &context, &place, stop));
     // If the broker or the worker failed, its error is the cause of the client's error.
     let worker_result = match foreground {
         Some(foreground) => {
@@ -133,4 +135,25 @@ fn foreground_for(options: &WorkerOptions) -> Result<Option<Arc<Foreground>>, St
         return Err(cause);
     }
     Ok(Some(Arc::new(Foreground::new(None, true, None, None))))
+}
+
+/// Returns `None` once the server works, and otherwise the command's result. A client that began earlier would report a
+/// failed start as a lost Hit, and a slow one as a pool without workers.
+fn wait_for_server(foreground: &Foreground, wait: Option<Duration>, stop: &Stop) -> Option<Result<Exit, Failure>> {
+    let until = clock::now() + wait.unwrap_or(Duration::MAX);
+    while !foreground.is_ready() {
+        // A worker that fails raises the stop, too.
+        if stop.stage() > 0 {
+            return Some(Ok(Exit::of_signal(stop.signal())));
+        }
+        if clock::now() >= until {
+            return Some(Err(
+                "cannot reach the server: it has not started within --wait; allow it more time"
+                    .to_owned()
+                    .into(),
+            ));
+        }
+        clock::pause();
+    }
+    None
 }

@@ -71,6 +71,10 @@ def test_a_server_that_cannot_start_fails_the_command(site, local):
     assert not list((site.folder / "tmp").iterdir())
 
 
+def test_wait_limits_the_start_of_the_server(local):
+    local.fails("--wait", "100ms", "--", "sleep", "1000", code=2, says=("has not started within --wait",))
+
+
 def test_the_options_name_the_interface_the_package_and_the_client(local):
     code = local.run("--format", "typescript", "--interface", "Shop", "--import-from", "./zhit.mjs", *HOST)[0].decode()
     assert 'import * as zhit from "./zhit.mjs";' in code
