@@ -12,9 +12,11 @@ from quits import check_quits
 from support import LIBRARIES, PATIENCE, eventually, free_port
 
 from .shops import LANGUAGES, log, serve
-from .test_keeping import MODES, RUNTIMES, Relay
+from .test_keeping import MODES, Relay
 
 pytestmark = pytest.mark.needs("dotnet")
+
+RUNTIMES = ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])]
 
 # Refuses `all` as the libraries of 0.17.0 do.
 OLD_SERVER = """

@@ -8,9 +8,10 @@ import pytest
 from support import free_port
 
 from .shops import LANGUAGES, log, serve
-from .test_keeping import RUNTIMES
 
 pytestmark = pytest.mark.needs("dotnet")
+
+RUNTIMES = ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])]
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
