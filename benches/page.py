@@ -107,7 +107,8 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
         f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each web request [reserves one of "
         "them](rpc/cpp/slots.hpp). All three [reuse their threads](../docs/c.md#reuse-threads), which is not zhit's default. A call "
         f"passes three small arguments, and a web request creates an object, makes {rpc.CALLS} calls and closes it. The records travel "
-        "only to the caller, while the doubles go both ways."
+        "only to the caller, while the doubles go both ways. "
+        f"Each JVM first warms up for {rpc.JVM_WARM_SECONDS} s."
     )
     yield paragraph(
         "zhit and Python's gRPC client use Unix sockets, whereas Ice and Java's gRPC client use loopback TCP. Debian has no .NET "
@@ -124,16 +125,25 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
 
 
 def tls_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
-    def beside(baseline: str) -> str:
-        return times_table(tally, Task.NATIVE, {title: times for title, times in rows.items() if baseline in times}, baseline)
+    def beside(*peers: str) -> str:
+        def line(title: str, times: Figures) -> list[str]:
+            later = (tally.compare(Task.NATIVE, title, times, peer, subject=tls.LATER) for peer in peers)
+            return [title, *cells(times, ("zhit", tls.LATER, *peers)), tally.compare(Task.NATIVE, title, times, peers[0]), *later]
+
+        head = ["zhit", tls.LATER, *peers, f"zhit / {peers[0]}", *(f"`later` / {peer}" for peer in peers)]
+        return table(head, (line(title, times) for title, times in rows.items() if peers[0] in times))
 
     yield paragraph(
-        "These are the same web requests over mutual TLS with RSA certificates. They use loopback, so a real network adds its latency to "
-        "every round trip. Ice shares one connection, and zhit's Java and .NET clients keep one for each concurrent caller. zhit's Python "
-        "client connects for every web request. Python 3.10 to 3.12.6 also repeats the full handshake, which other versions avoid."
+        "These are the same web requests over mutual TLS with RSA certificates. With `later`, zhit sends all calls as one request. "
+        "*Asynchronous Ice* waits for the new object, and then sends the calls and the close without waiting for each other. Ice shares "
+        "one connection, while zhit keeps one for each concurrent caller."
     )
-    yield beside(rpc.ICE)
-    yield "For lack of a peer, .NET is compared with zhit's own Unix socket:"
+    yield paragraph(
+        f"All rows use loopback. For those at {tls.ROUND_TRIP_SECONDS * 1000:g} ms, [a relay](rpc/delay.py) adds that time to every round "
+        f"trip, and the servers have {tls.MANY} threads instead of {rpc.SLOTS}."
+    )
+    yield beside(rpc.ICE, tls.ASYNCHRONOUS)
+    yield "For lack of a peer, .NET is compared with plain calls on zhit's own Unix socket:"
     yield beside(tls.UNIX)
 
 
@@ -361,7 +371,7 @@ def values_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iter
 def introduction(sizes: Sizes) -> Iterator[str]:
     yield paragraph(
         "This page has every row and every peer. The [summary](../docs/benchmarks.md) draws the conclusions, and explains the method and "
-        f"the ratios. Rows that it does not show may have only {LEAST_ROUNDS} rounds, so their margins are wider. Memory is measured once."
+        f"the ratios. Rows that it does not rely on may have only {LEAST_ROUNDS} rounds, so their margins are wider. Memory is measured once."
     )
     yield paragraph(
         f"A *call* echoes {SMALL_BYTES} bytes, and a *large body* echoes {megabytes(sizes.large_bytes)}. *Recovery* lasts from a call "

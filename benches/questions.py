@@ -11,7 +11,6 @@ from full import measure as full
 from jobs import measure as jobs
 from pool import CALLS, recovery
 from pool import measure as pool
-from programs import measure as programs
 from real import measure as real
 from rounds import Sizes
 from roundtrip import measure as roundtrip
@@ -21,11 +20,9 @@ from shell import measure as shell
 from starts import measure as starts
 from starts import program
 from tally import Task
-from values import measure as values
 
 # The ranges of a ratio that a verdict may take for granted. A test fails if new figures leave them, so that someone rewrites the verdict.
 ANY, FASTER, CLOSE, SLOWER = (0, math.inf), (0, 1), (2 / 3, 3 / 2), (1, math.inf)
-MUCH_SLOWER = (2, math.inf)
 SIZES = Sizes()
 EXECUTOR = "zhit.Executor"
 LARGE = f"{SIZES.large_bytes / 1e6:g} MB"
@@ -47,16 +44,29 @@ class Question:
     gist: str  # The verdict in a few words.
     setup: str
     rows: tuple[Row, ...]
+    premises: tuple[Row, ...]  # The verdict also relies on these rows, but only benches/results.md shows them.
     verdict: str
     picture: str = ""
+
+    @property
+    def main_rows(self) -> tuple[Row, ...]:
+        return (*self.rows, *self.premises)
 
 
 def from_client(label: str, row: str, language: str, assumed: tuple[float, float] = ANY) -> Row:
     return Row(f"{label}, from {language}", rpc.title(row, language), assumed)
 
 
-def over_tls(callers: int, language: str, assumed: tuple[float, float] = ANY) -> Row:
-    return Row(tls.title(callers, language), tls.title(callers, language), assumed)
+def over_tls(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY) -> Row:
+    return Row(scene.title(language), scene.title(language), assumed)
+
+
+def with_later(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY) -> Row:
+    return Row("the same, with `later`", scene.title(language), assumed, tls.LATER)
+
+
+def broadcast_to(workers: int) -> Row:
+    return Row(shell.broadcast_title(workers), shell.broadcast_title(workers), FASTER)
 
 
 NATIVE = Question(
@@ -65,24 +75,25 @@ NATIVE = Question(
     gist="about as fast as Ice and faster than gRPC on one machine; over TLS, slower than Ice from Java and much slower from Python",
     setup=(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
-        "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice, Java's gRPC client and the TLS rows use loopback "
-        "TCP, while the others use Unix sockets. For lack of a peer, .NET is compared with a plain socket or with zhit's Unix socket. The "
-        "rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
+        "[reuse their threads](c.md#reuse-threads), which is not zhit's default."
     ),
     rows=(
         from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE),
+        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
+        over_tls(tls.ALONE, rpc.JAVA),
+        with_later(tls.ALONE, rpc.JAVA),
+        over_tls(tls.DISTANT, rpc.JAVA),
+        with_later(tls.DISTANT, rpc.JAVA),
+    ),
+    premises=(
         from_client(f"web request, {rpc.PAGES} at a time", f"web request, {rpc.PAGES} at a time", rpc.PYTHON, SLOWER),
         from_client("one call", rpc.CALL, rpc.PYTHON, FASTER),
-        from_client(f"{rpc.RECORDS:,} records", f"{rpc.RECORDS:,} records", rpc.PYTHON),
-        from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
-        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
-        Row(f"echo of {LARGE}, from .NET", values.title("byte[]", SIZES)),
-        over_tls(1, rpc.JAVA, SLOWER),
-        over_tls(rpc.PAGES, rpc.JAVA, SLOWER),
-        over_tls(1, rpc.PYTHON, MUCH_SLOWER),
-        over_tls(rpc.PAGES, rpc.PYTHON, MUCH_SLOWER),
-        over_tls(1, rpc.DOTNET),
+        from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
+        over_tls(tls.SEVERAL, rpc.JAVA),
+        with_later(tls.SEVERAL, rpc.JAVA),
+        over_tls(tls.ALONE, rpc.PYTHON),
+        with_later(tls.ALONE, rpc.PYTHON),
         Row("web request in C", c.title("web request"), CLOSE, c.PROCESSES),
         Row("one call in C", c.title("call"), FASTER, c.PROCESSES),
         Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),
@@ -105,26 +116,22 @@ CLASS = Question(
     gist="close to the tools that keep state, but slower than a stateless process pool",
     setup=(
         f"A web request creates an object, makes {CALLS} calls and closes it. pebble and ProcessPoolExecutor keep no state, so they run "
-        "all of that *as one job*. Only *pinned pebble*, our wrapper that reserves a pebble process, gives the same guarantee as "
-        "`zhit.Pool`. Pyro5 and `multiprocessing.managers` keep all objects in one process, and don't replace it after a crash. RPyC "
-        "forks for each web request, so its counterpart is [`preload`](preload.md)."
+        "all of that *as one job*."
     ),
     rows=(
         Row("web request with empty calls", pool.TITLES["web request"], CLOSE, peers=pool.STATEFUL),
         Row("the same, against one job", pool.TITLES["web request"], SLOWER, peers=pool.STATELESS),
-        Row("one empty call", pool.TITLES["call"], peers=pool.STATEFUL),
-        Row("2 ms calls in a full pool, keeping state", full.title(full.SHORT_PAGES, "Python"), CLOSE, peers=pool.STATEFUL),
         Row("web request that renders a PDF", pool.TITLES["pdfium"], CLOSE),
+    ),
+    premises=(
+        Row("2 ms calls in a full pool, keeping state", full.title(full.SHORT_PAGES, "Python"), CLOSE, peers=pool.STATEFUL),
         Row(f"DataFrame of {SIZES.frame_rows:,} rows", pool.TITLES["frame"], FASTER),
         Row("small matplotlib chart, against one job", str(real.SMALL_CHART), SLOWER),
-        Row("the same, with [`gc.freeze()`](python-reference.md#reference-cycles)", str(real.SMALL_CHART), subject=real.FROZEN),
-        Row("or with `preload`", str(real.SMALL_CHART), subject=real.PRELOADED),
-        Row("recovery from a crash, without a core file", recovery.title("crash"), SLOWER),
-        Row("the same, with `preload`", recovery.title("crash"), subject=recovery.PRELOADED),
+        Row("recovery from a crash", recovery.title("crash"), SLOWER),
     ),
     verdict=(
-        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. By default, zhit writes a core file "
-        "after a crash, which makes recovery about twice as slow, or five times with `preload`. **Choose pebble** if the whole request "
+        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. Recovering from a crash takes longer "
+        "than with tools that fork. **Choose pebble** if the whole request "
         "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
         "rarely busy."
     ),
@@ -135,20 +142,18 @@ JOBS = Question(
     unit="2 ms job, on two processes",
     gist="close to a process pool from 2 ms per job, but slower to start",
     setup=(
-        "`zhit.Executor` runs jobs on two processes. By default, it starts new interpreters, as spawn does. With `preload`, it forks a "
-        "template, as forkserver does. pebble and *fork* copy the caller itself."
+        "`zhit.Executor` runs jobs on two new interpreters, as spawn does. pebble and *fork* copy the caller instead."
     ),
     rows=(
         Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR),
-        Row("25 ms job in `map`", str(jobs.Batch("map", 25, 1, 0)), CLOSE, EXECUTOR),
-        Row("empty job in `map`", str(jobs.Batch("map", 0, 1, 0)), subject=EXECUTOR),
-        Row(f"the same with `chunksize={jobs.CHUNKSIZE}`", str(jobs.Batch("map", 0, jobs.CHUNKSIZE, 0)), SLOWER, EXECUTOR),
         Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), SLOWER, EXECUTOR),
         Row("first result of a new pool", starts.FIRST, SLOWER),
-        Row("the same, with `preload`", starts.FIRST, SLOWER, program.PRELOADED),
+    ),
+    premises=(
+        Row("25 ms job in `map`", str(jobs.Batch("map", 25, 1, 0)), CLOSE, EXECUTOR),
+        Row(f"empty job with `chunksize={jobs.CHUNKSIZE}`", str(jobs.Batch("map", 0, jobs.CHUNKSIZE, 0)), SLOWER, EXECUTOR),
+        Row("first result, with `preload`", starts.FIRST, SLOWER, program.PRELOADED),
         Row("job in a new process, without forking", starts.NEW_PROCESS, SLOWER, peers=("spawn",)),
-        Row("job in a new process, with `preload`", starts.NEW_PROCESS, subject=program.PRELOADED),
-        Row("PDF job in a new process, with `preload` and a sandbox", starts.PDF_JOB),
     ),
     verdict=(
         "**Choose ProcessPoolExecutor or pebble** for jobs of less than a millisecond, and for scripts that finish within a second. "
@@ -162,15 +167,15 @@ SHELL = Question(
     unit="shell command that calls `cat`",
     gist="slower than gearman and socat",
     setup=(
-        "The first rows time a whole command against a running server, which starts `cat` for each call or body. exiftool "
-        "[keeps running](programs.md) instead, and the round trip leaves out the command's start."
+        "Each row times a whole command against a running server, which starts `cat` for each call or body."
     ),
     rows=(
         Row("call through `cat`", shell.CALL, SLOWER),
         Row(f"{LARGE} from a file", shell.FROM_FILE, SLOWER),
+    ),
+    premises=(
         Row(f"{LARGE} between two pipes", shell.PIPED, SLOWER),
         Row(f"{LARGE}, encrypted", shell.ENCRYPTED, CLOSE),
-        Row(f"{SIZES.exiftool_calls} calls of exiftool, in CPU time", programs.TITLE, subject=programs.CLIENT),
         Row("round trip through a broker", roundtrip.BROKER, SLOWER),
     ),
     verdict=(
@@ -184,7 +189,8 @@ BROADCASTS = Question(
     unit=f"broadcast to {SIZES.broadcast_workers[1]} workers",
     gist="faster than pdsh, but needs running workers",
     setup="`zhit broadcast` and pdsh both run `echo` in local shells, so the times include neither SSH nor a network.",
-    rows=tuple(Row(title, title, FASTER) for title in (shell.broadcast_title(SIZES.broadcast_workers[index]) for index in (1, 0, 2))),
+    rows=(broadcast_to(SIZES.broadcast_workers[1]),),
+    premises=tuple(map(broadcast_to, SIZES.broadcast_workers[::2])),
     verdict=(
         "**Choose pdsh** if your hosts don't run zhit anyway, because it needs only SSH. Choose zhit to reach every worker rather than "
         "every host, and to learn which ones froze or died."
@@ -192,4 +198,4 @@ BROADCASTS = Question(
 )
 
 QUESTIONS = (NATIVE, CLASS, JOBS, SHELL, BROADCASTS)
-MAIN_ROWS = frozenset(row.title for question in QUESTIONS for row in question.rows)
+MAIN_ROWS = frozenset(row.title for question in QUESTIONS for row in question.main_rows)

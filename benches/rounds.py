@@ -112,7 +112,7 @@ class Plan:
     scale: float  # The factor for the length of a turn.
     sizes: Sizes = Sizes()
     row_seconds: float = ROW_SECONDS
-    main_rows: frozenset[str] = frozenset()  # The titles of the rows that docs/benchmarks.md shows.
+    main_rows: frozenset[str] = frozenset()  # The titles of the rows on which docs/benchmarks.md relies.
 
     def has_enough(self, title: str, rounds: int, seconds: float, spread: float) -> bool:
         """Whether a row may stop. Only an even number of rounds has both orders equally often."""

@@ -261,8 +261,17 @@ def report_rpc(plan: Plan) -> Report:
 
 def report_tls(plan: Plan) -> Report:
     rows = tls.measure(plan)
-    titles = [tls.title(callers, rpc.JAVA) for callers in tls.CALLERS]
-    aims = [aim(f"{title}, zhit / {rpc.ICE}", Ratio.of(rows[title]["zhit"], rows[title][rpc.ICE]), "at most", 1.2) for title in titles]
+    limits = {  # For each of tls.SCENES.
+        (rpc.JAVA, tls.LATER): (0.4, 0.5, 0.5, 0.33, 0.33),
+        (rpc.PYTHON, tls.LATER): (0.5, 0.75, 0.75, 0.33, 0.33),
+        (rpc.JAVA, "zhit"): (1, 1.5, 1.5, 1.2, 1.2),
+        (rpc.PYTHON, "zhit"): (1.5, 2, 2, 1.2, 1.2),
+    }
+    aims = [
+        aim(f"{title}, {subject} / {rpc.ICE}", Ratio.of(rows[title][subject], rows[title][rpc.ICE]), "at most", limit)
+        for (language, subject), of_scenes in limits.items()
+        for title, limit in zip((scene.title(language) for scene in tls.SCENES), of_scenes)
+    ]
     peers = [
         f"Ice {version('slice2cpp', '--version')}",
         f"Python {version(build.PYTHON, '--version')}",

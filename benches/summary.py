@@ -26,13 +26,13 @@ def best_alternative(task: Task, row: Row, comparisons: Sequence[Comparison]) ->
 
 def is_complete(comparisons: Sequence[Comparison]) -> bool:
     """False if a section is missing, or was measured with other sizes."""
-    return all(alternatives(question.task, row, comparisons) for question in QUESTIONS for row in question.rows)
+    return all(alternatives(question.task, row, comparisons) for question in QUESTIONS for row in question.main_rows)
 
 
 def doubts(comparisons: Sequence[Comparison]) -> Iterator[str]:
     """Names the figures that a verdict no longer fits."""
     for question in QUESTIONS if is_complete(comparisons) else ():
-        for row in question.rows:
+        for row in question.main_rows:
             best = best_alternative(question.task, row, comparisons)
             least, most = row.assumed
             if not least <= best.ratio.value <= most:

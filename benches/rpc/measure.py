@@ -1,7 +1,9 @@
 """Measures each client with a server of its own. All times are seconds.
 
-A client prints `null` when it is ready. Then it reads lines `[LOAD, SIZE, SECONDS, CHECKS_ALL]`. For each, it repeats the load for this
-time, at least once, and prints the mean time. With CHECKS_ALL it compares whole lists and arrays, and otherwise their lengths.
+A client prints `null` when it is ready. Then it reads lines `[LOAD, SIZE, SECONDS, CHECKS_ALL, SERVER]`. For each, it repeats the load
+for this time, at least once, and prints the mean time. With CHECKS_ALL it compares whole lists and arrays, and otherwise their lengths.
+SERVER is an index into the addresses on its command line. The loads `pages` and `together` are web requests from SIZE callers, whose calls
+go one by one, or without waiting for each other.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ CALLS, RECORDS = 5, 1000  # As in the clients and in library.hpp.
 PAGES, DOUBLES = 8, 100_000
 TURN_SECONDS = 0.15
 WARM_STREAM_BYTES = 100_000_000
+JVM_WARM_SECONDS = 25  # After 5 s, a web request still takes twice the CPU time.
 PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
@@ -56,6 +59,10 @@ def loads(sizes: Sizes) -> dict[str, Load]:
         f"upload of {stream}": Load("upload", sizes.stream_bytes),
         f"download of {stream}": Load("download", sizes.stream_bytes),
     }
+
+
+def warm_seconds(plan: Plan, seconds: float) -> float:
+    return seconds * (plan.scale if plan.sizes is TINY else 1)
 
 
 def start_server(site: servers.Servers, plan: Plan, programs: build.Programs, language: str, subject: str) -> str:
@@ -94,8 +101,10 @@ def measure(plan: Plan) -> Results:
                 address = start_server(site, plan, programs, language, subject)
                 process = site.start("env", *client_command(programs, language, subject), address, has_pipes=True)
                 clients[language, subject] = Pages(process, site.folder / "log")
-        for client in clients.values():
+        for (language, _), client in clients.items():
             client.result()
+            if language == JAVA:
+                client.ask("pages", 1, warm_seconds(plan, JVM_WARM_SECONDS), False, 0)
         for row, load in loads(plan.sizes).items():
             for languages in (PYTHON,), (JAVA, DOTNET):
                 group = {key: client for key, client in clients.items() if key[0] in languages}
@@ -108,8 +117,8 @@ def measure(plan: Plan) -> Results:
 def measure_row(plan: Plan, row: str, load: Load, clients: dict[Client, Pages]) -> dict[Client, Figure]:
     for (language, _), client in clients.items():
         warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
-        warm_up(0, True)
+        warm_up(0, True, 0)
         if language != PYTHON:  # Short turns need the compiled code as much as long ones.
-            warm_up(load.jit_seconds * (plan.scale if plan.sizes is TINY else 1), False)
+            warm_up(warm_seconds(plan, load.jit_seconds), False, 0)
     pairs = [((language, "zhit"), (language, ICE)) for language, subject in clients if subject == ICE]
-    return plan.medians(row, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False), pairs)
+    return plan.medians(row, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False, 0), pairs)

@@ -39,6 +39,7 @@ record Turn(string Address, Zhit.Credentials Credentials, int Size, double Secon
     public async Task<double> Measure(string load)
     {
         if (load == "pages") return await Time(Page, Size);
+        if (load == "together") return await Time(Together, Size);
         await using var hit = new Zhit(Address, credentials: Credentials);
         return await Time(Operation(load, await hit.As<IShop>().Cart()), 1);
     }
@@ -50,6 +51,17 @@ record Turn(string Address, Zhit.Credentials Credentials, int Size, double Secon
         double sum = 0;
         for (int call = 0; call < Calls; call++) sum = await cart.Put("tea", 4, 0.25);
         return sum == Calls;
+    }
+
+    async Task<bool> Together()
+    {
+        var total = await new Zhit(Address, credentials: Credentials).LaterAsync(shop =>
+        {
+            Zhit.Placeholder cart = shop.Call("cart"), sum = null;
+            for (int call = 0; call < Calls; call++) sum = cart.Call("put", "tea", 4, 0.25);
+            return sum;
+        });
+        return total.Get<double>() == Calls;
     }
 
     // The operation returns whether its result is right.

@@ -12,10 +12,10 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 
 /** One turn of a client in Java. measure.py describes the commands. */
-record Loads(Callable<Cart> carts, int size, double seconds, boolean checksAll) {
+record Loads(Server server, int size, double seconds, boolean checksAll) {
     static final int PIECE_BYTES = 1_000_000;
     private static final int PERIOD = 250;
-    private static final int CALLS = 5;
+    static final int CALLS = 5;
     private static final byte[] PATTERN = pattern(PIECE_BYTES + PERIOD);
     private static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
@@ -30,7 +30,16 @@ record Loads(Callable<Cart> carts, int size, double seconds, boolean checksAll) 
         void download(long size, OutputStream target) throws Exception;
     }
 
-    static void serve(Callable<Cart> carts) throws Exception {
+    interface Server {
+        Cart open() throws Exception;
+
+        /** Runs a web request whose calls don't wait for each other, and returns the last result. */
+        default double together() throws Exception {
+            throw new UnsupportedOperationException("cannot send the calls of this client together");
+        }
+    }
+
+    static void serve(Server... servers) throws Exception {
         Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
             error.printStackTrace();
             System.exit(1); // Otherwise the other threads would keep the process alive.
@@ -38,7 +47,8 @@ record Loads(Callable<Cart> carts, int size, double seconds, boolean checksAll) 
         System.out.println("null");
         for (var lines = new Scanner(System.in); lines.hasNextLine();) {
             String[] words = lines.nextLine().split("[\\[\\]\", ]+");
-            var turn = new Loads(carts, Integer.parseInt(words[2]), Double.parseDouble(words[3]), Boolean.parseBoolean(words[4]));
+            var server = servers[Integer.parseInt(words[5])];
+            var turn = new Loads(server, Integer.parseInt(words[2]), Double.parseDouble(words[3]), Boolean.parseBoolean(words[4]));
             System.out.println(turn.measure(words[1]));
         }
         System.exit(0);
@@ -48,13 +58,16 @@ record Loads(Callable<Cart> carts, int size, double seconds, boolean checksAll) 
         if (load.equals("pages")) {
             return time(this::page, size);
         }
-        try (var cart = carts.call()) {
+        if (load.equals("together")) {
+            return time(() -> server.together() == CALLS, size);
+        }
+        try (var cart = server.open()) {
             return time(operation(load, cart), 1);
         }
     }
 
     private boolean page() throws Exception {
-        try (var cart = carts.call()) {
+        try (var cart = server.open()) {
             double sum = 0;
             for (int call = 0; call < CALLS; call++) {
                 sum = cart.put("tea", 4, 0.25);

@@ -7,15 +7,30 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** The client of Ice. Its argument is the proxy. */
+/** The client of Ice. Its arguments are the proxies. */
 record WithIce(Shop.CartPrx cart) implements Loads.Cart {
     /** Ice has no streams, so the calls for this many pieces overlap. */
     private static final int WINDOW = 5;
 
     public static void main(String[] arguments) throws Exception {
         var ice = com.zeroc.Ice.Util.initialize(new String[] {"--Ice.MessageSizeMax=0"});
-        var carts = Shop.CartsPrx.checkedCast(ice.stringToProxy(arguments[0]));
-        Loads.serve(() -> new WithIce(carts.open()));
+        Loads.serve(Arrays.stream(arguments).map(ice::stringToProxy).map(Shop.CartsPrx::checkedCast).map(Server::new).toArray(Server[]::new));
+    }
+
+    private record Server(Shop.CartsPrx carts) implements Loads.Server {
+        @Override public Loads.Cart open() {
+            return new WithIce(carts.open());
+        }
+
+        @Override public double together() {
+            Shop.CartPrx cart = carts.open();
+            CompletableFuture<Double> sum = null;
+            for (int call = 0; call < Loads.CALLS; call++) {
+                sum = cart.putAsync("tea", 4, 0.25);
+            }
+            cart.close();
+            return sum.join();
+        }
     }
 
     @Override public double put(String title, int amount, double price) {

@@ -58,8 +58,14 @@ class Cart(Protocol):
 
 
 @dataclass(frozen=True)
-class Turn:
+class Server:
     open_cart: Callable[[], Cart]
+    together: Callable[[], object] | None = None  # Runs a web request whose calls don't wait for each other, and returns the last result.
+
+
+@dataclass(frozen=True)
+class Turn:
+    server: Server
     load: str
     size: int
     seconds: float
@@ -68,11 +74,13 @@ class Turn:
     def measure(self) -> float:
         if self.load == "pages":
             return self.time(self.page, self.size)
-        with closing(self.open_cart()) as cart:
+        if self.load == "together" and (together := self.server.together):
+            return self.time(lambda: together() == CALLS, self.size)
+        with closing(self.server.open_cart()) as cart:
             return self.time(self.operation(cart), 1)
 
     def page(self) -> bool:
-        with closing(self.open_cart()) as cart:
+        with closing(self.server.open_cart()) as cart:
             return [cart.put("tea", 4, 0.25) for _ in range(CALLS)][-1] == CALLS
 
     def download(self, cart: Cart) -> bool:
@@ -115,7 +123,8 @@ class Turn:
             return (time.perf_counter() - start) / total
 
 
-def serve(open_cart: Callable[[], Cart]) -> None:
+def serve(*servers: Server) -> None:
     print("null", flush=True)
     for line in sys.stdin:
-        print(Turn(open_cart, *json.loads(line)).measure(), flush=True)
+        *turn, index = json.loads(line)
+        print(Turn(servers[index], *turn).measure(), flush=True)

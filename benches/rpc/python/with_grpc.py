@@ -9,7 +9,7 @@ import grpc
 import shop_pb2 as wire
 from shop_pb2_grpc import CartsStub
 
-from rpc.python.loads import Articles, Pattern, serve
+from rpc.python.loads import Articles, Pattern, Server, serve
 
 OPTIONS = {
     "grpc.max_receive_message_length": -1,
@@ -48,4 +48,4 @@ class Cart:
 if __name__ == "__main__":
     with grpc.insecure_channel(sys.argv[1], list(OPTIONS.items())) as channel:
         stub = CartsStub(channel)
-        serve(lambda: Cart(stub))
+        serve(Server(lambda: Cart(stub)))

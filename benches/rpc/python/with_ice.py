@@ -12,7 +12,7 @@ from typing import Any
 import Ice
 import Shop
 
-from rpc.python.loads import PIECE_BYTES, Articles, Pattern, serve
+from rpc.python.loads import CALLS, PIECE_BYTES, Articles, Pattern, Server, serve
 
 WINDOW = 5  # Ice has no streams, so the calls for this many pieces overlap.
 
@@ -50,7 +50,16 @@ class Cart:
         self.remote.close()
 
 
+def server(carts: Shop.CartsPrx) -> Server:
+    def together() -> object:
+        cart = carts.open()
+        sums = [cart.putAsync("tea", 4, 0.25) for _ in range(CALLS)]
+        cart.close()
+        return sums[-1].result()
+
+    return Server(lambda: Cart(carts.open()), together)
+
+
 if __name__ == "__main__":
     with Ice.initialize(["--Ice.MessageSizeMax=0"]) as ice:
-        carts = Shop.CartsPrx.checkedCast(ice.stringToProxy(sys.argv[1]))
-        serve(lambda: Cart(carts.open()))
+        serve(*(server(Shop.CartsPrx.checkedCast(ice.stringToProxy(proxy))) for proxy in sys.argv[1:]))

@@ -9,7 +9,7 @@ from typing import Any
 
 import zhit
 
-from rpc.python.loads import Articles, Pattern, serve
+from rpc.python.loads import CALLS, Articles, Pattern, Server, serve
 
 
 class Cart:
@@ -39,7 +39,19 @@ class Cart:
         self.page.close()
 
 
+def server(address: str) -> Server:
+    # tls.py writes the files. Without keep_connection, the client would take delay.py for a load balancer.
+    tls: dict[str, Any] = {"certificate": "client.pem", "ca": "ca.pem", "keep_connection": True} if address.startswith("tls://") else {}
+    carts: zhit.Pool[..., Any] = zhit.Pool(address=address, **tls)
+
+    def together() -> object:
+        with carts.later() as shop:
+            cart = shop.cart()
+            sums = [cart.put("tea", 4, 0.25) for _ in range(CALLS)]
+        return zhit.result(sums[-1])
+
+    return Server(lambda: Cart(carts), together)
+
+
 if __name__ == "__main__":
-    certificate, ca = ("client.pem", "ca.pem") if sys.argv[1].startswith("tls://") else (None, None)  # tls.py writes them.
-    carts: zhit.Pool[..., Any] = zhit.Pool(address=sys.argv[1], certificate=certificate, ca=ca)
-    serve(lambda: Cart(carts))
+    serve(*map(server, sys.argv[1:]))
