@@ -61,8 +61,8 @@ def over_tls(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY
     return Row(scene.title(language), scene.title(language), assumed)
 
 
-def with_later(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY) -> Row:
-    return Row("the same, with `later`", scene.title(language), assumed, tls.LATER)
+def with_later(scene: tls.Scene, language: str, peer: str, assumed: tuple[float, float]) -> Row:
+    return Row("the same, with `later`", scene.title(language), assumed, tls.LATER, (peer,))
 
 
 def broadcast_to(workers: int) -> Row:
@@ -72,38 +72,42 @@ def broadcast_to(workers: int) -> Row:
 NATIVE = Question(
     Task.NATIVE,
     unit="local web request from Python to C++",
-    gist="about as fast as Ice and faster than gRPC on one machine; over TLS, slower than Ice from Java and much slower from Python",
+    gist="faster than Ice and gRPC for one local caller; over TLS, slower than Ice unless you use `later`",
     setup=(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
         "[reuse their threads](c.md#reuse-threads), which is not zhit's default."
     ),
     rows=(
-        from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE),
-        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
-        over_tls(tls.ALONE, rpc.JAVA),
-        with_later(tls.ALONE, rpc.JAVA),
-        over_tls(tls.DISTANT, rpc.JAVA),
-        with_later(tls.DISTANT, rpc.JAVA),
+        from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, FASTER),
+        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, FASTER),
+        over_tls(tls.ALONE, rpc.JAVA, SLOWER),
+        with_later(tls.ALONE, rpc.JAVA, rpc.ICE, (0, 0.5)),
+        with_later(tls.ALONE, rpc.JAVA, tls.ASYNCHRONOUS, CLOSE),
+        over_tls(tls.DISTANT, rpc.JAVA, SLOWER),
+        with_later(tls.DISTANT, rpc.JAVA, rpc.ICE, (0, 1 / 3)),
+        with_later(tls.DISTANT, rpc.JAVA, tls.ASYNCHRONOUS, CLOSE),
     ),
     premises=(
         from_client(f"web request, {rpc.PAGES} at a time", f"web request, {rpc.PAGES} at a time", rpc.PYTHON, SLOWER),
         from_client("one call", rpc.CALL, rpc.PYTHON, FASTER),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
         from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
-        over_tls(tls.SEVERAL, rpc.JAVA),
-        with_later(tls.SEVERAL, rpc.JAVA),
-        over_tls(tls.ALONE, rpc.PYTHON),
-        with_later(tls.ALONE, rpc.PYTHON),
+        over_tls(tls.CROWD, rpc.JAVA, SLOWER),
+        with_later(tls.CROWD, rpc.JAVA, tls.ASYNCHRONOUS, SLOWER),
+        over_tls(tls.CROWD, rpc.PYTHON, SLOWER),
+        over_tls(tls.ALONE, rpc.PYTHON, SLOWER),
+        with_later(tls.ALONE, rpc.PYTHON, rpc.ICE, FASTER),
+        with_later(tls.DISTANT, rpc.PYTHON, rpc.ICE, (0, 1 / 3)),
         Row("web request in C", c.title("web request"), CLOSE, c.PROCESSES),
         Row("one call in C", c.title("call"), FASTER, c.PROCESSES),
         Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),
         Row("new connection to an unchanged Redis", forwarded.CONNECTION, SLOWER),
     ),
     verdict=(
-        "Reserving a thread costs zhit a little for each web request, and it earns that back on the calls, except that Python callers lose to Ice "
-        "when many threads call at once. Over TLS, Java and .NET keep their connections, but the listener relays every call. Python also "
-        "pays for a handshake in every web "
-        "request. **Choose Ice or gRPC** if your "
+        "Reserving a thread costs zhit a little for each web request. Locally, it earns that back on the calls, except that Python callers "
+        "lose to Ice when many threads call at once. Over TLS, Ice wins call by call, because the listener relays each one. "
+        "[`later`](../libraries/README.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls match "
+        "that, and beat it from Java on loopback, above all with many callers. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
         "you only need to spread many short connections over servers that manage themselves."
     ),

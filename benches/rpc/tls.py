@@ -28,7 +28,8 @@ SUBJECTS = {
 }
 MANY = 64  # Callers. The distant server has as many slots, so that its distance sets the time, and not a queue.
 ROUND_TRIP_SECONDS = 0.02
-WARM_SECONDS = {JAVA: JVM_WARM_SECONDS, PYTHON: 1, DOTNET: 6}
+WARM_SECONDS = {JAVA: JVM_WARM_SECONDS, PYTHON: 2, DOTNET: 6}
+SCENE_WARM_SHARE = 0.15  # Each scene opens connections and takes other paths, which a JIT compiler must compile again.
 PASSWORD = "benchmark"  # Java's key stores need one. WithZhit.cs has it, too.
 
 ICE_CONFIG = """
@@ -122,8 +123,8 @@ def measure_language(plan: Plan, language: str, clients: dict[str, Pages]) -> di
     pairs = [("zhit", BASELINES[language]), (LATER, BASELINES[language])]
     rows = {}
     for scene in scenes_of(language):
-        for subject in subjects:  # Opens the connections.
-            turn(scene, subject)
+        for subject in subjects:
+            turn(scene, subject, warm_seconds(plan, WARM_SECONDS[language] * SCENE_WARM_SHARE))
         rows[scene.title(language)] = plan.medians(scene.title(language), subjects, partial(turn, scene), pairs)
     return rows
 
