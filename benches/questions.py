@@ -62,7 +62,7 @@ def over_tls(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY
 
 
 def with_later(scene: tls.Scene, language: str, peer: str, assumed: tuple[float, float]) -> Row:
-    return Row("the same, with `later`", scene.title(language), assumed, tls.LATER, (peer,))
+    return Row(f"with `later`, against {peer}", scene.title(language), assumed, tls.LATER, (peer,))
 
 
 def broadcast_to(workers: int) -> Row:
@@ -145,9 +145,7 @@ JOBS = Question(
     Task.JOBS,
     unit="2 ms job, on two processes",
     gist="close to a process pool from 2 ms per job, but slower to start",
-    setup=(
-        "`zhit.Executor` runs jobs on two new interpreters, as spawn does. pebble and *fork* copy the caller instead."
-    ),
+    setup="`zhit.Executor` runs jobs on two new interpreters, as spawn does. pebble and *fork* copy the caller instead.",
     rows=(
         Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR),
         Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), SLOWER, EXECUTOR),
@@ -170,9 +168,7 @@ SHELL = Question(
     Task.SHELL,
     unit="shell command that calls `cat`",
     gist="slower than gearman and socat",
-    setup=(
-        "Each row times a whole command against a running server, which starts `cat` for each call or body."
-    ),
+    setup="Each row times a whole command against a running server, which starts `cat` for each call or body.",
     rows=(
         Row("call through `cat`", shell.CALL, SLOWER),
         Row(f"{LARGE} from a file", shell.FROM_FILE, SLOWER),
