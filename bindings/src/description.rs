@@ -95,7 +95,7 @@ pub struct Enum {
 pub struct Member {
     /// The server's name for it.
     pub name: String,
-    /// Its number, if it has one that fits.
+    /// Its number, unless that is missing or out of range.
     pub number: Option<i64>,
 }
 

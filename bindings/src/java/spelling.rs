@@ -134,7 +134,7 @@ impl<'a> Spelling<'a> {
         name
     }
 
-    /// Replaces a type that has no Java type of its own with the one that stands in for it.
+    /// Returns the substitute for a type that Java cannot express.
     fn simplified<'t>(&self, kind: &'t Type) -> &'t Type {
         let is_c = self.description.server == Server::C;
         match kind {

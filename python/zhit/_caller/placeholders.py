@@ -46,7 +46,7 @@ _new, _fill = object.__new__, vars(Pending)["_pending"].__set__
 
 
 class Placeholder(Pending):
-    """The result of a call. The instance counts as that of call 0, which is `open`."""
+    """The result of a call. The instance counts as the result of call 0, which is `open`."""
 
     __slots__ = ()
 
