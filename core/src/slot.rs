@@ -114,7 +114,7 @@ pub struct Slot {
     endpoints: Vec<String>,
     /// Whether the program of the next leased Hit ends with it, which OPENED announces (rule H6).
     reports_exit: bool,
-    /// Whether the handler is a server whose replies can be the results of calls (rule H7).
+    /// Whether the next leased Hit has a server whose replies can be the results of calls (rule H7).
     serves_methods: bool,
 }
 
@@ -132,13 +132,6 @@ impl Slot {
             reports_exit: false,
             serves_methods: false,
         }
-    }
-
-    /// Says whether the handler is a server that may have methods. Only then do the slot's Hits keep track of calls.
-    #[must_use]
-    pub const fn serving_methods(mut self, serves_methods: bool) -> Self {
-        self.serves_methods = serves_methods;
-        self
     }
 
     /// The numbers of its worker and of the slot.
@@ -269,6 +262,11 @@ impl Slot {
     /// Sets whether the next leased Hit will [report its program's exit](Hit::on_program_exit).
     pub const fn set_reports_exit(&mut self, reports_exit: bool) {
         self.reports_exit = reports_exit;
+    }
+
+    /// Sets whether the next leased Hit has a server that may have methods. Only then does it keep track of calls.
+    pub const fn set_serves_methods(&mut self, serves_methods: bool) {
+        self.serves_methods = serves_methods;
     }
 
     /// Handles a message from the broker.

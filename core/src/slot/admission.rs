@@ -28,6 +28,12 @@ pub trait Resources {
         false
     }
 
+    /// Whether the handler that was just reserved is a server that may have methods (rule H7). A reload can change
+    /// that.
+    fn serves_methods(&self) -> bool {
+        false
+    }
+
     /// Stops connecting to a server.
     fn cancel_reservation(&mut self);
 
@@ -128,6 +134,7 @@ impl Admission {
             Reserved::No
         };
         slot.set_reports_exit(resources.reports_exit());
+        slot.set_serves_methods(resources.serves_methods());
         match reserved {
             Reserved::NotNeeded => {
                 slot.on_message(now, Message::Open(open), out);

@@ -43,6 +43,10 @@ impl Resources for SlotResources<'_> {
         self.io.runner.reports_exit()
     }
 
+    fn serves_methods(&self) -> bool {
+        self.io.runner.serves_methods()
+    }
+
     fn cancel_reservation(&mut self) {
         self.io.runner.cancel_reservation();
     }

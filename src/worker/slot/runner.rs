@@ -192,6 +192,13 @@ impl HandlerRunner {
         lifecycle.reuse.is_none() && !lifecycle.exit_wait.unwrap_or(self.options.grace).is_zero()
     }
 
+    /// Whether the Hit's server may have methods (rule H7). During a trial, its framing can differ from the options.
+    pub(super) fn serves_methods(&self) -> bool {
+        self.handler
+            .server()
+            .is_some_and(|server| server.line.framing == SocketFraming::Zhit)
+    }
+
     /// Stops connecting to a server, because the slot does not accept the Hit.
     pub(super) fn cancel_reservation(&mut self) {
         if let HitHandler::Connecting(_) = self.handler {

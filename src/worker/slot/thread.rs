@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tracing::{Level, debug};
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Close, Disconnect, Open, Probe, ProcessIdentity, Register};
-use zhit_core::protocol::{Message, Moment, Peer, SocketFraming};
+use zhit_core::protocol::{Message, Moment, Peer};
 use zhit_core::slot::admission::{Admission, LeaseDecision, WorkerCondition};
 use zhit_core::slot::connection::{CallerConnection, TakeBack};
 use zhit_core::slot::{Action, End, Hit, NextHandler, Slot};
@@ -25,7 +25,6 @@ use super::resources::SlotResources;
 use super::runner::HandlerRunner;
 use super::served::ServedCaller;
 use super::steps;
-use crate::layout::Handler;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{Waker, WatchedProcess, clock, has_ended, is_here, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
@@ -96,8 +95,6 @@ impl SlotThread {
         ticket: Arc<()>,
     ) -> Result<Self, NetError> {
         let timing = worker.fixed.timing;
-        let serves_methods =
-            matches!(&worker.reloadable().handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
         Ok(Self {
             actions: Vec::new(),
             connection: CallerConnection::None,
@@ -109,7 +106,7 @@ impl SlotThread {
             },
             broker: BrokerLink::connect(&worker)?,
             direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0 as u16),
-            slot: Slot::new(me, timing.interval, timing.liveness).serving_methods(serves_methods),
+            slot: Slot::new(me, timing.interval, timing.liveness),
             opener: None,
             admission: Admission::default(),
             waker,

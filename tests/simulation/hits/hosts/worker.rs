@@ -76,9 +76,10 @@ impl Worker {
         let mut connect = || network.connect(Process::Worker(host), host, true);
         let thread = |number| {
             let index = number as usize - 1;
-            let mut slot = Slot::new(registration(number), INTERVAL, LIVENESS).serving_methods(true);
+            let mut slot = Slot::new(registration(number), INTERVAL, LIVENESS);
             slot.set_endpoints(vec![format!("ipc://{index}"), format!("tcp://{index}")]);
             slot.set_reports_exit(reports_exit);
+            slot.set_serves_methods(true);
             Thread {
                 place: (host, index),
                 slot,
