@@ -96,8 +96,8 @@ impl CallMode {
     }
 
     pub(super) fn send(&mut self, source: &mut Source, session: &mut Session) {
-        if self.is_writing && matches!(self.step, Some(Step::Finish(_))) {
-            // A full disk fails the call too, so the report must wait.
+        if self.is_writing && matches!(self.step, Some(Step::Finish(_) | Step::Commit(..))) {
+            // A full disk fails the call too, so the report or the commit must wait.
             return;
         }
         match self.step.take() {
@@ -112,7 +112,7 @@ impl CallMode {
                 }
                 source.push_parts(request.parts, request.has_stream);
             }
-            Some(Step::Close(request, report)) => {
+            Some(Step::Close(request, report) | Step::Commit(request, report)) => {
                 session.report_call(report);
                 source.push_parts(request.parts, false);
                 source.finish();
@@ -167,6 +167,11 @@ impl CallMode {
                     let fix = "if this pool serves no methods, use a plain zhit client, without --call or --methods";
                     read.map_err(|why| ExitError::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
                     self.instance = self.converter.conversation().instance();
+                    if self.step.as_ref().is_some_and(Step::may_commit)
+                        && let Some(file) = self.file.as_ref().and_then(Destination::temporary)
+                    {
+                        sink.sync_file(file);
+                    }
                     if let Some(piece) = self.piece.take() {
                         printer.on_piece(now, piece, session, sink);
                     }

@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustix::io::Errno;
 
 use super::json_reply;
 use crate::os::{PipeWidener, Waker, signals};
@@ -35,6 +36,8 @@ enum Target {
     /// Stdout, as the body of a reply's JSON object.
     JsonBody,
     File(Arc<NamedFile>),
+    /// Ignores the bytes, and waits until the file is stored.
+    Sync(Arc<NamedFile>),
 }
 
 /// An open file, with its path for error messages.
@@ -55,12 +58,22 @@ impl Target {
             Self::File(named) => (&named.file)
                 .write_all(bytes)
                 .map_err(|error| cannot_write(&named.path, &error)),
+            Self::Sync(named) => sync(&named.file).map_err(|error| cannot_write(&named.path, &error)),
         }
     }
 }
 
 pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     format!("cannot write to {}: {error}", path.display()).into()
+}
+
+/// Waits until the data is stored, if the file system can tell. NFS and thin-provisioned disks report a lack of space
+/// only now.
+pub(super) fn sync(file: &File) -> io::Result<()> {
+    file.sync_all().or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Both output streams, and the progress bar, which is hidden while they are written.
@@ -110,6 +123,13 @@ impl Sink {
             let queued = self.hand_over((Target::File(file), bytes));
             self.error = self.error.take().or(queued.err());
         }
+    }
+
+    /// Lets the writer thread store the file, because that can take longer than the Hit's ttl.
+    pub(super) fn sync_file(&mut self, file: Arc<NamedFile>) {
+        // The sink counts this byte, so it isn't idle until the job is done.
+        let queued = self.hand_over((Target::Sync(file), Bytes::from_static(&[0])));
+        self.error = self.error.take().or(queued.err());
     }
 
     /// Lets the writer thread encode a large body, and add it to the JSON object that has been started on stdout.

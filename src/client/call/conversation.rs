@@ -62,11 +62,24 @@ pub enum Step {
     Send(Request),
     /// Send this request, which is the last. Then report this to the slot of a shared Hit.
     Close(Request, Calls),
+    /// Like `Close`, but this request lets `__exit__` commit, so a file must be stored first.
+    Commit(Request, Calls),
     /// Send no further request, and report this.
     Finish(Calls),
     /// Send nothing more, not even the end of a stream, which a method that is still running would mistake for the
     /// whole input.
     GiveUp,
+}
+
+impl Step {
+    /// Whether `__exit__` may commit because of this step, at once or at the end of `--hold`.
+    pub(super) const fn may_commit(&self) -> bool {
+        match self {
+            Self::Commit(..) => true,
+            Self::Finish(report) => report.may_roll_back() && !report.has_failed,
+            Self::Send(_) | Self::Close(..) | Self::GiveUp => false,
+        }
+    }
 }
 
 /// The reply that is due.
@@ -103,7 +116,7 @@ impl Conversation {
             None => (Phase::List(call.bindings), action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
-        if matches!(phase, Phase::Call) && !call.closes {
+        if matches!(phase, Phase::Call) && (!call.closes || matches!(call.download, Some(Download::File(_)))) {
             keys.push(("ask_exit", Json::Written(Bytes::from_static(b"true"))));
         }
         if call.download.is_some() {
@@ -222,11 +235,14 @@ impl Conversation {
         if !take(&mut self.closes) {
             return Step::Finish(report(self.instance));
         }
+        let commits = self.instance == Instance::ContextManager && !has_failed;
         self.phase = Phase::Close;
         self.instance = Instance::Closed;
         let mut keys = action("close");
+        let raised = raised.or_else(|| self.refusal().map(as_exception));
         keys.extend(raised.map(|error| ("raised", error)));
-        Step::Close(Arguments::default().into_request(keys), report(self.instance))
+        let step = if commits { Step::Commit } else { Step::Close };
+        step(Arguments::default().into_request(keys), report(self.instance))
     }
 
     /// Passes the output so far to `print`, converting a large result as it goes.
@@ -265,6 +281,15 @@ impl Conversation {
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Over)
     }
+}
+
+/// Tells `__exit__` why the command fails although its method has succeeded.
+fn as_exception(why: &str) -> Json {
+    Json::object([
+        ("classes", Json::Array(vec![Json::text("builtins:RuntimeError")])),
+        ("message", Json::text(why)),
+        ("traceback", Json::text("")),
+    ])
 }
 
 fn generator_of(message: &Message) -> Option<Value<'_>> {

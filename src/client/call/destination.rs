@@ -82,6 +82,11 @@ impl Destination {
         Arc::clone(&self.file)
     }
 
+    /// The temporary file, if the destination is replaced.
+    pub(super) fn temporary(&self) -> Option<Arc<NamedFile>> {
+        self.replacement.as_ref().map(|_| self.writer())
+    }
+
     /// Puts the file in place. Everything must have been written.
     pub(super) fn keep(self) -> Result<(), Failure> {
         let Some(replacement) = self.replacement else {

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{OFlags, XattrFlags, fgetxattr, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 
+use crate::client::output::sync;
+
 /// The longest chain of symbolic links, as in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -120,13 +122,4 @@ fn acl_of(read: impl FnOnce(&mut [u8]) -> Result<usize, Errno>) -> Result<Option
         Err(Errno::NODATA | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(None),
         Err(errno) => Err(errno),
     }
-}
-
-/// Waits until the data is stored, if the file system can tell. NFS and thin-provisioned disks report a lack of space
-/// only now.
-fn sync(file: &File) -> io::Result<()> {
-    file.sync_all().or_else(|error| match Errno::from_io_error(&error) {
-        Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-        _ => Err(error),
-    })
 }

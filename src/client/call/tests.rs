@@ -47,7 +47,7 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
     let (mut conversation, mut step) = Conversation::start(call, format);
     let mut all = Transcript::default();
     for reply in replies.iter().map(AsRef::as_ref) {
-        let (Step::Send(request) | Step::Close(request, _)) = step else {
+        let (Step::Send(request) | Step::Close(request, _) | Step::Commit(request, _)) = step else {
             panic!("too few requests: {all:?}")
         };
         all.requests

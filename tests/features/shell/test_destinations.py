@@ -4,7 +4,9 @@ import os
 import struct
 
 import pytest
-from support import Site, equal_bytes
+from support import Site, equal_bytes, eventually
+
+from .rig import PYTHON_PATH, host
 
 pytestmark = pytest.mark.needs("root", "unshare")
 
@@ -68,12 +70,25 @@ def test_the_result_is_kept_if_a_mount_point_is_too_small(site):
     equal_bytes((site.folder / said.split("the result is in ")[1].strip()).read_bytes(), b"y" * 1_000_000)
 
 
+THIN_DISK = """mkdir store disk; mount -t tmpfs -o size=4m none store; truncate -s 32M store/image
+    /usr/sbin/mkfs.ext4 -q -b 4096 -O ^has_journal store/image; mount -o loop,noinit_itable store/image disk
+    echo old >disk/out; sync -f disk"""
+
+
+@pytest.mark.needs("/usr/sbin/mkfs.ext4", "/dev/loop-control")
+@pytest.mark.parametrize("holder", ["", "zhit client --pool orders --hold --"])
+def test_a_disk_that_fails_only_when_it_stores_the_data_rolls_back(site, holder):
+    site.worker("--pool", "orders", "--server", "--", *host("Transaction"), env=PYTHON_PATH)
+    site.write("data", "y" * 8_000_000)
+    call = "zhit client --pool orders --new =seen --new data@data --call read --into disk/out || echo $?"
+    assert with_mounts(site, 0, f"{THIN_DISK}; {holder} sh -c '{call}' || true") == "2\n"
+    seen = site.folder / "seen"
+    assert eventually("__exit__ has run", lambda: seen.exists() and seen.read_text()) == "Lost"
+
+
 @pytest.mark.needs("/usr/sbin/mkfs.ext4", "/dev/loop-control")
 def test_the_old_file_survives_a_disk_that_fails_only_when_it_stores_the_data(site):
-    mount = """mkdir store disk; mount -t tmpfs -o size=4m none store; truncate -s 32M store/image
-        /usr/sbin/mkfs.ext4 -q -b 4096 -O ^has_journal store/image; mount -o loop,noinit_itable store/image disk
-        echo old >disk/out; sync -f disk"""
     assert (
-        with_mounts(site, 8_000_000, f"{mount}; {EXPORT} disk/out || echo $?; head -c 9 disk/out; ls -A disk")
+        with_mounts(site, 8_000_000, f"{THIN_DISK}; {EXPORT} disk/out || echo $?; head -c 9 disk/out; ls -A disk")
         == "2\nold\nlost+found\nout\n"
     )

@@ -1,5 +1,7 @@
 """`--new` constructs a Python class, and its `__exit__` learns whether the Hit succeeded."""
 
+import json
+
 import pytest
 from support import Site, eventually
 
@@ -46,6 +48,19 @@ def test_a_failed_commit_leaves_the_destination_unchanged(site, client):
     assert target.read_text() == "old"
 
 
+@pytest.mark.parametrize(
+    ("name", "words", "code", "seen"),
+    [
+        ("stored", ("--call", "read", "--into", "stored.out"), 0, "no error"),
+        ("unwritten", ("--new", "@/dev/stdin", "--call", "read", "--into", "/dev/full"), 2, "Lost"),
+        ("unwanted", ("--call", "read", "--into", "unwanted.out", "--no-empty"), 1, "RuntimeError"),
+    ],
+)
+def test_a_download_commits_only_if_it_is_stored(site, client, name, words, code, seen):
+    client.run("--new", f"={name}", *words, stdin=b"tea", code=code)
+    assert eventually("__exit__ has run", lambda: seen_by_exit(site, name)) == seen
+
+
 def test_a_session_commits_only_with_last(site, client):
     with client.shared_hit() as hit:
         assert hit.call("read", "--new", "=last", "--new", "@/dev/stdin", stdin=b"tea") == b"tea"
@@ -81,6 +96,20 @@ KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep 
 def test_hold_commits_only_if_the_script_and_all_its_calls_succeed(site, client, name, rest, code, seen):
     client.run("--hold", "--", "sh", "-c", f"zhit client --new ={name} --call read; {rest}", code=code)
     assert eventually("__exit__ has run", lambda: seen_by_exit(site, name)) == seen
+
+
+def test_hold_commits_after_a_reload_has_replaced_a_program_with_a_server():
+    with Site() as site:
+
+        def write_layout(handler: object) -> str:
+            return str(site.write("layout.yaml", json.dumps({"cluster": "shop", "pools": {"default": {"handler": handler}}})))
+
+        site.env.update(PYTHON_PATH, ZHIT_LAYOUT=write_layout(["cat"]))
+        site.worker()
+        write_layout({"server": host("Transaction")})
+        site.run("zhit", "reload")
+        Client(site).run("--hold", "--", "zhit", "client", "--new", "=reloaded", "--call", "read")
+        assert eventually("__exit__ has run", lambda: seen_by_exit(site, "reloaded")) == "no error"
 
 
 def test_hold_fails_if_its_commit_fails(client):
