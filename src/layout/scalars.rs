@@ -80,6 +80,9 @@ pub type SpanOrZero = Time<{ millis(DURATION_MIN) }, { millis(DURATION_MAX) }, t
 /// A heartbeat interval, or how long a Hit outlives its silent client.
 pub type Period = Time<{ millis(INTERVAL_MIN) }, { millis(TTL_MAX) }, false>;
 
+/// How long a session outlives its connection.
+pub type SessionTtl = Time<{ millis(DURATION_MIN) }, { millis(TTL_MAX) }, false>;
+
 const fn millis(span: Duration) -> u64 {
     span.as_millis() as u64
 }

@@ -15,7 +15,7 @@ use zhit_core::text;
 use zhit_core::text::quoted;
 
 use super::announcement::Announcement;
-use crate::layout::{Kind as _, Name, Span, SpanOrZero};
+use crate::layout::{Kind as _, Name, SessionTtl, Span, SpanOrZero};
 use crate::sockets::stops;
 
 /// How a PROXY protocol header begins, in each of its two versions. No valid frame begins like this.
@@ -72,7 +72,10 @@ impl Options {
                     let refused = |why| refused(format!("{why}; for the longest deadline, write 365d"));
                     options.timeout = Some(Span::read(value).map_err(refused)?);
                 }
-                "ttl" => options.ttl = Some(Span::read(value).map_err(refused)?),
+                "ttl" => {
+                    let refused = |why| refused(format!("{why}; for the longest session, write 24h"));
+                    options.ttl = Some(SessionTtl::read(value).map_err(refused)?);
+                }
                 "hit" => options.hit = Some(Box::new(text::value(value).parse().map_err(refused)?)),
                 "label" => value[..value.floor_char_boundary(LABEL_BYTES_MAX)].clone_into(&mut options.label),
                 "trace" => {

@@ -7,12 +7,11 @@ use humantime::format_duration;
 use tracing::warn;
 use zhit_core::Exit;
 use zhit_core::frame::{Busy, Over};
-use zhit_core::protocol::limits::{CALLER_BYTES_MAX, TTL_MAX};
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, HitName, Leave};
 use zhit_core::text::human::count;
-use zhit_core::text::one_line;
 
 use super::announcement::Announcement;
 use super::backlogs::WaitingCaller;
@@ -252,7 +251,7 @@ impl Newcomer {
         } else {
             requested.wait = (until < now + Duration::MAX).then(|| until.since(now).max(WAIT_MIN));
             let announcement = requested.announcement;
-            return match self.config(now, requested, shared) {
+            return match self.config(requested, shared) {
                 Ok(config) => {
                     if is_counted {
                         self.guest.stop_counting();
@@ -280,7 +279,7 @@ impl Newcomer {
     }
 
     /// Builds the options of the client's Hit, or returns the reason for refusing it.
-    fn config(&self, now: Moment, requested: Options, shared: &mut Shared<'_>) -> Result<Box<Config>, (Exit, String)> {
+    fn config(&self, requested: Options, shared: &mut Shared<'_>) -> Result<Box<Config>, (Exit, String)> {
         if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
             && ours != theirs
         {
@@ -313,22 +312,9 @@ impl Newcomer {
             ..defaults
         });
         if let Some(ttl) = requested.ttl {
-            if ttl > TTL_MAX && flood::may_log_line(now) {
-                let client = if config.label.is_empty() {
-                    "a client"
-                } else {
-                    &config.label
-                };
-                let client = one_line(client);
-                let ttl = format_duration(ttl);
-                let hours = TTL_MAX.as_secs() / 3600;
-                warn!(
-                    "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a caller; set ttl={hours}h or less"
-                );
-            }
             // A lasting Hit must also outlive this process.
             config.leave = Leave::Keep;
-            config.ttl = ttl.min(TTL_MAX);
+            config.ttl = ttl;
             config.process = None;
         }
         if let Some(HitName { host, .. }) = requested.hit.map(|hit| *hit) {

@@ -195,15 +195,21 @@ fn a_snapshot_of_a_listener_holds_no_key_of_a_later_session() {
     site.stop();
 }
 
+/// A slot keeps no session for longer, so the caller would lose its state earlier than it expects.
 #[test]
-fn the_log_warns_when_a_ttl_is_capped_at_one_day() {
-    let mut site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
+fn a_ttl_above_one_day_is_refused_and_the_advised_one_works() {
+    let site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let mut caller = site.connect();
-    caller.choose("ttl=7d\nlabel=/cart");
+    caller.choose("ttl=86400001ms");
+    // The listener may have closed the connection already.
+    caller.write_raw(b"E\0\0\0\0");
+    let over = caller.over();
+    assert_eq!(over.code, 2, "{over:?}");
+    let (_, advised) = over.text.split_once("longest session, write ").expect("advice");
+    let mut caller = site.connect();
+    caller.choose(&format!("ttl={advised}"));
     let key = caller.key();
     assert!(text(caller.ask(b"x")).ends_with("request 1"));
-    site.listener
-        .wait_for_stderr("/cart: cannot keep a session for 7days: it ends after 24h");
     drop(caller);
     site.host.client(&["--close", &key]).run().code(0);
     site.stop();
