@@ -79,10 +79,10 @@ fn a_local_client_works_with_any_umask() {
 }
 
 #[test]
-fn a_program_after_the_dashes_gets_a_hint() {
+fn a_program_after_the_dashes_is_refused_with_a_hint() {
     let host = Host::new();
-    let ended = host.client(&["--local", "--", "sort", "-r"]).run().code(0);
-    ended.says("use --handler 'sort -r'\n").wrote("World\nWorld\n");
+    let ended = host.client(&["--local", "--", "sort", "-r"]).run().code(2);
+    ended.says("use --handler 'sort -r',").says("--builtin hello").wrote("");
     let meant = host.client(&["--local", "--builtin", "echo", "--", "-r"]).run();
     meant.code(0).quiet().wrote("-r\n");
 }
