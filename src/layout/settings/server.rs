@@ -97,8 +97,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::ShortForServe)
             .help("Replace a process after N Hits, to contain leaks")
             .details(
-                "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless each process \
-                 has one slot. With --reuse, the program ends with its Nth Hit.",
+                "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless --processes \
+                 gives each one slot. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
             .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.server.kill_after))

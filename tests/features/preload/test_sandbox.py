@@ -3,12 +3,14 @@
 import os
 import platform
 import re
+import shutil
 import signal
+import sys
 from pathlib import Path
 
 import pytest
-from preloaded import SANDBOX, Served
-from support import eventually
+from preloaded import SANDBOX, SOURCE, Served
+from support import LIBRARIES, PATIENCE, eventually
 
 pytestmark = pytest.mark.needs("landlock")
 
@@ -78,6 +80,13 @@ def test_a_private_directory_lasts_as_long_as_a_copy_needs_it(site, code):
     hit.socket.close()
     served.stop()
     assert os.listdir(site.folder / "tmp") == ["file"]
+
+
+def test_a_worker_with_one_slot_separates_hits_while_the_next_server_starts(site):
+    script = site.write("code/slow.py", SOURCE.format(code="import time; time.sleep(1)"))
+    shutil.copy(LIBRARIES / "python/server.py", script.parent)
+    site.worker(*FLAGS, "--server", "--", sys.executable, script)
+    assert len({site.run("zhit", "client", "--wait", f"{PATIENCE}s", "os.getpid()") for _ in range(3)}) == 3
 
 
 def test_hits_that_share_a_copy_cause_a_warning(site):
