@@ -1,4 +1,4 @@
-// The scenario of test_sessions.py: Sessions ADDRESS
+// The scenario of test_sessions.py: Sessions ADDRESS [ENDING]
 
 using System;
 
@@ -17,6 +17,12 @@ internal static class Sessions
 
     private static void Main(string[] words)
     {
+        if (words.Length > 1)
+        {
+            EndWithoutCall(words[0], words[1]);
+            return;
+        }
+
         var first = new Zhit(words[0], ttl: "10m");
         var earlier = first.As<IShop>().Cart();
         earlier.Put(1, 0.5);
@@ -54,6 +60,40 @@ internal static class Sessions
         using (var plain = new Zhit(words[0]))
         {
             Report(() => plain.Call<Zhit.Handle>("cart").Save());
+        }
+    }
+
+    private static void EndWithoutCall(string address, string ending)
+    {
+        var first = new Zhit(address, ttl: "10m");
+        var text = first.Call<Zhit.Handle>("cart").Save();
+        first.Close();
+        using (var last = new Zhit(address, hit: first.Key, wait: "30s"))
+        {
+            switch (ending)
+            {
+                case "interface":
+                    last.As<IShop>();
+                    break;
+                case "restore":
+                    last.Restore(text);
+                    break;
+                case "list":
+                    last.WriteInterfaces("Shop.IShop");
+                    break;
+                default:
+                    Report(last.Close);
+                    last.Call("note", "still open");
+                    break;
+            }
+
+            last.Close();
+            last.Close();
+        }
+
+        using (var next = new Zhit(address))
+        {
+            next.Call("note", "next"); // It waits for the only slot.
         }
     }
 

@@ -33,3 +33,18 @@ def test_a_saved_handle_works_only_in_its_session(site, language, runtime):
         "cannot save this handle: its object ends with this Hit",
     ]
     assert log(site)[0] == ("committed" if language == "python" else "destroyed")
+
+
+@pytest.mark.parametrize("ending", ["interface", "restore", "list"])
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_close_commits_a_session_without_a_last_call(site, language, ending):
+    serve(site, language)
+    site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), ending)
+    assert log(site)[:2] == ["committed" if language == "python" else "destroyed", "next"]
+
+
+def test_close_keeps_a_session_whose_server_may_take_raw_requests(site):
+    serve(site, "python")
+    printed = site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), "nothing")
+    assert printed.startswith("cannot close this session: ")
+    assert log(site)[:3] == ["still open", "committed", "next"]
