@@ -68,7 +68,7 @@ pub(super) struct DrainArgs {
     /// Drain the host even if that leaves a pool without slots
     #[arg(long)]
     force: bool,
-    /// Exit with 3 if a zhit serve keeps running, or the drain cannot be saved [default]
+    /// Exit with 3 if a zhit serve keeps running, or the drain cannot be saved; this is the default
     #[arg(hide_short_help = true, long)]
     strict: bool,
     /// Succeed even if a zhit serve keeps running, or the drain cannot be saved

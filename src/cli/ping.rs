@@ -70,7 +70,7 @@ pub(super) struct PingArgs {
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
-    /// List the pools of other hosts, in lines that begin with @ [default]
+    /// List the pools of other hosts, in lines that begin with @; this is the default
     #[arg(hide_short_help = true, long, conflicts_with_all = ["target", "hits", "vote", "hops"])]
     remote_pools: bool,
     /// Don't list the pools of other hosts
