@@ -1,11 +1,11 @@
-// Turns an uploaded order into an invoice: node invoices.mjs PORT ADDRESSES.
+// Turns an uploaded order into an invoice: node invoices.mts PORT ADDRESSES.
 
 import fs from "node:fs";
 import http from "node:http";
 import os from "node:os";
 import { finished, pipeline } from "node:stream/promises";
 import { Failed, Hit, Instance, Lost, Raised } from "zhit";
-import { Xslt } from "./xslt.mjs";
+import { Xslt } from "./xslt.mts";
 
 const [port, addresses] = process.argv.slice(2);
 const options = { certificate: "web.both.pem", ca: "ca.pem", label: "/invoice" };
@@ -30,15 +30,12 @@ function statusOf(error: unknown): number {
 
 async function serve(request: http.IncomingMessage, response: http.ServerResponse): Promise<void> {
   // With files on both sides, a slow visitor holds no slot.
-  const folder = await fs.promises.mkdtemp(`${os.tmpdir()}/invoice-`);
-  try {
-    await pipeline(request, fs.createWriteStream(`${folder}/order`));
-    await transform(`${folder}/order`, `${folder}/invoice`);
-    response.setHeader("Content-Type", "text/plain; charset=UTF-8");
-    await pipeline(fs.createReadStream(`${folder}/invoice`), response);
-  } finally {
-    await fs.promises.rm(folder, { recursive: true });
-  }
+  await using folder = await fs.promises.mkdtempDisposable(`${os.tmpdir()}/invoice-`);
+  const [order, invoice] = [`${folder.path}/order`, `${folder.path}/invoice`];
+  await pipeline(request, fs.createWriteStream(order));
+  await transform(order, invoice);
+  response.setHeader("Content-Type", "text/plain; charset=UTF-8");
+  await pipeline(fs.createReadStream(invoice), response);
 }
 
 const server = http.createServer((request, response) => {

@@ -1,26 +1,126 @@
+/// <reference types="node" preserve="true" />
+import { Buffer } from "node:buffer";
+export type HitOptions = {
+    /**
+     * Names the Hit in logs. It may be any text, such as the path of the page.
+     */
+    label?: string | undefined;
+    /**
+     * The pool, if the listener has no `--pool`.
+     */
+    pool?: string | undefined;
+    /**
+     * Keeps the Hit for so long after this page.
+     */
+    ttl?: number | string | undefined;
+    /**
+     * Continues the Hit with this key.
+     */
+    hit?: string | undefined;
+    /**
+     * How long to wait for a slot. Then the request throws `Busy`.
+     */
+    wait?: number | string | undefined;
+    /**
+     * How long a request may run. Then it throws `Failed`.
+     */
+    timeout?: number | string | undefined;
+    /**
+     * The trace's ID as 32 hex digits, for the access log and crash reports. Or a
+     * whole W3C `traceparent`, which also becomes the parent of a Python class's spans.
+     */
+    trace?: string | undefined;
+    /**
+     * How long a call may take, even if the listener's host is dead. Then it
+     * throws `Lost`.
+     */
+    deadline?: number | undefined;
+    /**
+     * For tls://: a PEM file with this client's certificate chain and key.
+     */
+    certificate?: string | undefined;
+    /**
+     * For tls://: a PEM file with the CAs that sign the certificates of listeners.
+     */
+    ca?: string | undefined;
+    /**
+     * Whether later Hits may reuse a TCP or TLS connection. By default,
+     * they do unless a proxy is in between.
+     */
+    keepConnection?: boolean | undefined;
+};
+export type AskOptions = {
+    /**
+     * Cancels the request. The call throws `signal.reason` at once, and the
+     * Hit goes on. But if the request still has pieces to send, the Hit ends.
+     */
+    signal?: AbortSignal | undefined;
+    /**
+     * Gets the server's reports of progress.
+     */
+    onProgress?: ((progress: Progress) => void) | undefined;
+};
+export type CallOptions = AskOptions & NamesOption & {
+    into?: import("node:stream").Writable;
+};
+export type NamesOption = {
+    /**
+     * The positional parameters as you know them. If one has moved, the
+     * call fails.
+     */
+    names?: readonly string[] | undefined;
+};
+export type Progress = {
+    done: number;
+    /**
+     * 0 if the server does not know it.
+     */
+    total: number;
+    text: string;
+};
+export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number[];
+export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
+export type WebRequest = {
+    body: unknown;
+    bodyUsed: boolean;
+    signal: AbortSignal;
+};
+export type WebBody = WebRequest | {
+    size: number;
+    stream(): unknown;
+} | {
+    getReader(): unknown;
+};
+export type Reply = Buffer & {
+    readonly buffer: any;
+};
+export type NamedArguments = Record<string, unknown> | (object & {
+    [Symbol.iterator]?: never;
+});
 /**
  * A duration is a number of milliseconds, or text with a unit, such as "2s".
  *
  * @typedef {object} HitOptions
- * @property {string} [label] Names the Hit in logs. It may be any text, such as the path of the page.
- * @property {string} [pool] The pool, if the listener has no `--pool`.
- * @property {number | string} [ttl] Keeps the Hit for so long after this page.
- * @property {string} [hit] Continues the Hit with this key.
- * @property {number | string} [wait] How long to wait for a slot. Then the request throws `Busy`.
- * @property {number | string} [timeout] How long a request may run. Then it throws `Failed`.
- * @property {string} [trace] The trace's ID as 32 hex digits, for the access log and crash reports. Or a whole W3C
- *   `traceparent`, which also becomes the parent of a Python class's spans.
- * @property {number} [deadline] How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
- * @property {string} [certificate] For tls://: a PEM file with this client's certificate chain and key.
- * @property {string} [ca] For tls://: a PEM file with the CAs that sign the certificates of listeners.
- * @property {boolean} [keepConnection] Whether later Hits may reuse a TCP or TLS connection. By default, they do unless
- *   a proxy is in between.
+ * @property {string | undefined} [label] Names the Hit in logs. It may be any text, such as the path of the page.
+ * @property {string | undefined} [pool] The pool, if the listener has no `--pool`.
+ * @property {number | string | undefined} [ttl] Keeps the Hit for so long after this page.
+ * @property {string | undefined} [hit] Continues the Hit with this key.
+ * @property {number | string | undefined} [wait] How long to wait for a slot. Then the request throws `Busy`.
+ * @property {number | string | undefined} [timeout] How long a request may run. Then it throws `Failed`.
+ * @property {string | undefined} [trace] The trace's ID as 32 hex digits, for the access log and crash reports. Or a
+ *   whole W3C `traceparent`, which also becomes the parent of a Python class's spans.
+ * @property {number | undefined} [deadline] How long a call may take, even if the listener's host is dead. Then it
+ *   throws `Lost`.
+ * @property {string | undefined} [certificate] For tls://: a PEM file with this client's certificate chain and key.
+ * @property {string | undefined} [ca] For tls://: a PEM file with the CAs that sign the certificates of listeners.
+ * @property {boolean | undefined} [keepConnection] Whether later Hits may reuse a TCP or TLS connection. By default,
+ *   they do unless a proxy is in between.
  */
 /**
  * @typedef {object} AskOptions
- * @property {AbortSignal} [signal] Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
- *   But if the request still has pieces to send, the Hit ends.
- * @property {(progress: Progress) => void} [onProgress] Gets the server's reports of progress.
+ * @property {AbortSignal | undefined} [signal] Cancels the request. The call throws `signal.reason` at once, and the
+ *   Hit goes on. But if the request still has pieces to send, the Hit ends.
+ * @property {((progress: Progress) => void) | undefined} [onProgress] Gets the server's reports of progress.
  */
 /**
  * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
@@ -29,7 +129,8 @@
  */
 /**
  * @typedef {object} NamesOption
- * @property {readonly string[]} [names] The positional parameters as you know them. If one has moved, the call fails.
+ * @property {readonly string[] | undefined} [names] The positional parameters as you know them. If one has moved, the
+ *   call fails.
  */
 /**
  * @typedef {object} Progress
@@ -48,21 +149,23 @@
 /** @typedef {Buffer & { readonly buffer: any }} Reply Any `Buffer`. The loose member lets `new Response` accept it. */
 /** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 /** The base of the three errors of a Hit. */
-export class HitError extends Error {
+export declare class HitError extends Error {
+    code: number;
+    /** The same as `message`. */
+    reason: string;
     /**
      * @param {number} code
      * @param {string} reason
      */
     constructor(code: number, reason: string);
-    code: number;
-    /** The same as `message`. */
-    reason: string;
 }
 /** This request has failed. The Hit goes on. With the code 124, the request took too long. */
-export class Failed extends HitError {
+export declare class Failed extends HitError {
+    name: string;
 }
 /** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
-export class Busy extends HitError {
+export declare class Busy extends HitError {
+    name: string;
     /**
      * @param {string} reason
      * @param {number} [code]
@@ -70,7 +173,12 @@ export class Busy extends HitError {
     constructor(reason: string, code?: number);
 }
 /** The Hit has ended. You may send the requests after `mayHaveRun` again on a new Hit. */
-export class Lost extends HitError {
+export declare class Lost extends HitError {
+    /** Requests up to this number have a reply. The first request has the number 1. */
+    answered: number;
+    /** Requests up to this number ran, or may have run. */
+    mayHaveRun: number;
+    name: string;
     /**
      * @param {string} reason
      * @param {number} [answered]
@@ -78,16 +186,26 @@ export class Lost extends HitError {
      * @param {number} [code]
      */
     constructor(reason: string, answered?: number, mayHaveRun?: number, code?: number);
-    /** Requests up to this number have a reply. The first request has the number 1. */
-    answered: number;
-    /** Requests up to this number ran, or may have run. */
-    mayHaveRun: number;
 }
 /**
  * A connection to one thread of a worker. All requests run on this thread until you close the Hit.
  * Several calls at once run in turn, in the order of the calls.
  */
-export class Hit {
+export declare class Hit {
+    #private;
+    /**
+     * With `ttl`, this key lets a later web request continue the Hit: `{ hit: key }`.
+     * @type {string | undefined}
+     */
+    key: string | undefined;
+    /**
+     * Begins to connect. If no address answers, the first request throws the error of the socket.
+     *
+     * @param {string} addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas between
+     *   them. If one is unreachable or busy, the client tries another one.
+     * @param {HitOptions | null} [options]
+     */
+    constructor(addresses: string, options?: HitOptions | null);
     /**
      * Opens a Hit, passes it to `work`, and closes it, even if `work` throws.
      *
@@ -98,19 +216,6 @@ export class Hit {
      * @returns {Promise<T>} The result of `work`.
      */
     static with<T>(addresses: string, options: HitOptions, work: (hit: Hit) => T | Promise<T>): Promise<T>;
-    /**
-     * Begins to connect. If no address answers, the first request throws the error of the socket.
-     *
-     * @param {string} addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas between
-     *   them. If one is unreachable or busy, the client tries another one.
-     * @param {HitOptions | null} [options]
-     */
-    constructor(addresses: string, options?: HitOptions | null);
-    /**
-     * With `ttl`, this key lets a later web request continue the Hit: `{ hit: key }`.
-     * @type {string | undefined}
-     */
-    key: string | undefined;
     /**
      * Sends a request, and returns the reply.
      *
@@ -140,10 +245,19 @@ export class Hit {
     close(): Promise<void>;
     /** Closes the Hit at the end of a block with `await using`. */
     [Symbol.asyncDispose](): Promise<void>;
-    #private;
 }
 /** The Python class has raised an exception, or the method of a C server has failed. The instance goes on. */
-export class Raised extends Failed {
+export declare class Raised extends Failed {
+    /** The name of the exception's class, such as "KeyError". */
+    type: string;
+    /** The class and its bases, nearest first, such as "builtins:KeyError". */
+    classes: string[];
+    traceback: string;
+    args: any[];
+    attributes: Record<string, any>;
+    /** The members of an exception group. */
+    errors: Raised[];
+    name: string;
     /**
      * @param {string} message
      * @param {string[]} classes
@@ -155,15 +269,6 @@ export class Raised extends Failed {
         attributes?: Record<string, any>;
         errors?: Raised[];
     });
-    /** The name of the exception's class, such as "KeyError". */
-    type: string;
-    /** The class and its bases, nearest first, such as "builtins:KeyError". */
-    classes: string[];
-    traceback: string;
-    args: any[];
-    attributes: Record<string, any>;
-    /** The members of an exception group. */
-    errors: Raised[];
     /**
      * Returns whether Python's `except` with this class would catch it.
      *
@@ -172,16 +277,16 @@ export class Raised extends Failed {
     is(name: string): boolean;
 }
 /** A Python value for which JavaScript has no type, such as `new Value("decimal", "1.50")`. docs/calls.md lists them. */
-export class Value {
+export declare class Value {
+    type: string;
+    content: any;
+    details: Record<string, any>;
     /**
      * @param {string} type
      * @param {any} content
      * @param {Record<string, any>} [details] The other keys of its marker, such as `class`.
      */
     constructor(type: string, content: any, details?: Record<string, any>);
-    type: string;
-    content: any;
-    details: Record<string, any>;
 }
 /**
  * This page's instance of a Python class, or its part of a C server with methods.
@@ -189,7 +294,13 @@ export class Value {
  *     await using doc = await Instance.open("pdf.sock", [data]);
  *     const png = await doc.call("render", [], { page: 3 });
  */
-export class Instance {
+export declare class Instance {
+    #private;
+    /**
+     * @private
+     * @param {Hit} hit
+     */
+    private constructor();
     /**
      * Creates the instance. If that fails, closes the Hit. A class that has `__exit__` but no `close` needs `with` instead.
      * If the Hit resumes a session, pass no arguments: it gets the instance that the session already has.
@@ -243,11 +354,6 @@ export class Instance {
      */
     static connect(hit: Hit | string, options?: AskOptions): Promise<Instance>;
     /**
-     * @private
-     * @param {Hit} hit
-     */
-    private constructor();
-    /**
      * Calls a public method, and returns its result. One argument may be a readable stream, an async generator of bytes,
      * a `Request` or a `Blob`.
      *
@@ -285,10 +391,9 @@ export class Instance {
     close(): Promise<void>;
     /** Closes the instance at the end of a block with `await using`. */
     [Symbol.asyncDispose](): Promise<void>;
-    #private;
 }
 /** An object that stays in the server until you release it or close the instance. Calls and `restore` return handles. */
-export class Handle {
+export declare class Handle {
     /** The Python class, as "module:Name", or the type of a C server, as "native:Name". */
     class: string;
     /**
@@ -320,7 +425,7 @@ export class Handle {
  *
  * @template [T=any]
  */
-export class Later<T = any> {
+export declare class Later<T = any> {
     /**
      * Copies the arguments, and adds the call to the block.
      *
@@ -339,123 +444,3 @@ export class Later<T = any> {
      */
     get(): T;
 }
-/**
- * A duration is a number of milliseconds, or text with a unit, such as "2s".
- */
-export type HitOptions = {
-    /**
-     * Names the Hit in logs. It may be any text, such as the path of the page.
-     */
-    label?: string | undefined;
-    /**
-     * The pool, if the listener has no `--pool`.
-     */
-    pool?: string | undefined;
-    /**
-     * Keeps the Hit for so long after this page.
-     */
-    ttl?: string | number | undefined;
-    /**
-     * Continues the Hit with this key.
-     */
-    hit?: string | undefined;
-    /**
-     * How long to wait for a slot. Then the request throws `Busy`.
-     */
-    wait?: string | number | undefined;
-    /**
-     * How long a request may run. Then it throws `Failed`.
-     */
-    timeout?: string | number | undefined;
-    /**
-     * The trace's ID as 32 hex digits, for the access log and crash reports. Or a whole W3C
-     * `traceparent`, which also becomes the parent of a Python class's spans.
-     */
-    trace?: string | undefined;
-    /**
-     * How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
-     */
-    deadline?: number | undefined;
-    /**
-     * For tls://: a PEM file with this client's certificate chain and key.
-     */
-    certificate?: string | undefined;
-    /**
-     * For tls://: a PEM file with the CAs that sign the certificates of listeners.
-     */
-    ca?: string | undefined;
-    /**
-     * Whether later Hits may reuse a TCP or TLS connection. By default, they do unless
-     * a proxy is in between.
-     */
-    keepConnection?: boolean | undefined;
-};
-export type AskOptions = {
-    /**
-     * Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
-     * But if the request still has pieces to send, the Hit ends.
-     */
-    signal?: AbortSignal | undefined;
-    /**
-     * Gets the server's reports of progress.
-     */
-    onProgress?: ((progress: Progress) => void) | undefined;
-};
-/**
- * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
- */
-export type CallOptions = AskOptions & NamesOption & {
-    into?: import("node:stream").Writable;
-};
-export type NamesOption = {
-    /**
-     * The positional parameters as you know them. If one has moved, the call fails.
-     */
-    names?: readonly string[] | undefined;
-};
-export type Progress = {
-    done: number;
-    /**
-     * 0 if the server does not know it.
-     */
-    total: number;
-    text: string;
-};
-/**
- * Text is sent as UTF-8.
- */
-export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number[];
-/**
- * Such as a generator or a readable stream, but no array.
- */
-export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
-/**
- * A `Request`, as in Hono or Bun.
- */
-export type WebRequest = {
-    body: unknown;
-    bodyUsed: boolean;
-    signal: AbortSignal;
-};
-/**
- * A `Request`, a `Blob` or `File`, or a `ReadableStream`.
- */
-export type WebBody = WebRequest | {
-    size: number;
-    stream(): unknown;
-} | {
-    getReader(): unknown;
-};
-/**
- * Any `Buffer`. The loose member lets `new Response` accept it.
- */
-export type Reply = Buffer & {
-    readonly buffer: any;
-};
-/**
- * A plain object.
- */
-export type NamedArguments = Record<string, unknown> | (object & {
-    [Symbol.iterator]?: never;
-});
-import { Buffer } from "node:buffer";

@@ -35,10 +35,10 @@ def test_the_script_prints_what_the_readme_says(output):
 
 def test_the_clients_readme_generates_the_module_and_tests_it_with_a_fake(shared_site, folder):
     (generate,) = re.findall(r"^zhit client --local --methods .*", README, re.MULTILINE)
-    (compile_module,) = re.findall(r"`(npx tsc .*?) xslt.mts`", README)
+    (check,) = re.findall(r"`(npx tsc .*?) transform.mts`", README)
     files = dict(re.findall(r"^```ts\n// (\S+)\n(.*?)^```", README, re.MULTILINE | re.DOTALL))
     assert list(files) == ["transform.mts", "transform.test.mts"]
     for name, source in files.items():
         (folder / name).write_text(source)
-    script = f"rm xslt.m?s; {generate}; {compile_module} --strict --skipLibCheck transform.test.mts; node transform.test.mjs"
+    script = f"rm xslt.mts; {generate}; {check} transform.test.mts; node transform.test.mts"
     shared_site.run("bash", "-euc", script, cwd=folder)

@@ -48,3 +48,6 @@ try {
 } catch (error) {
   if (error instanceof Raised && error.is("KeyError")) console.log(error.type.trim(), error.traceback.trim());
 }
+
+// A session that has no key yet must compile with exactOptionalPropertyTypes, too.
+await new Hit("page.sock", { hit: process.env.KEY }).ask("a", { signal: undefined, onProgress: undefined });

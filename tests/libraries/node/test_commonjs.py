@@ -1,4 +1,4 @@
-"""The npm package without Node's `require` of ES modules, which Node 18 and Jest 29 lack."""
+"""The npm package's CommonJS copy, which Jest needs."""
 
 import tarfile
 

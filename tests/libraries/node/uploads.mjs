@@ -1,7 +1,6 @@
 // The scenarios of test_uploads.py: uploads.mjs [PART_OF_NAME]. A scripted listener ends each call in the middle of its upload.
 
 import assert from "node:assert/strict";
-import { File } from "node:buffer"; // a global only from Node 20
 import { once } from "node:events";
 import http from "node:http";
 import http2 from "node:http2";

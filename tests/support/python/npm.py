@@ -7,13 +7,13 @@ import fixtures
 from support import LIBRARIES, Site, Word, cache
 
 VERSIONS = {
-    "@vercel/nft": "1.11.23",
+    "@vercel/nft": "1.11.36",
     "esbuild": "0.28.2",
-    "jest": "29.7.0",
-    "rollup": "4.71.1",
+    "jest": "30.5.2",
+    "rollup": "5.2.1",
     "@rollup/plugin-node-resolve": "16.1.0",
-    "typescript": "5.9.3",
-    "@types/node": "20.19.43",
+    "typescript": "7.1.2",
+    "@types/node": "26.6.13",
 }
 INSTALL_SECONDS = 600
 # The checks that `--strict` omits, and the options that Node needs to run a file by stripping its types.
