@@ -1,5 +1,6 @@
 //! Compiles libzmq 4.3.5, and links it and the libsodium of `libsodium-sys-stable` statically.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -65,15 +66,23 @@ fn copy_source() {
     let replaced = ["CC", "CXX", "AR", "RANLIB"].map(|name| {
         let name = format!("{name}_{target}");
         let old = env::var_os(&name);
-        env::set_var(&name, "true");
+        set_variable(&name, Some("true"));
         (name, old)
     });
     Build::new()
         .with_libsodium(Some(LibLocation::new(sodium("LIB"), sodium("INCLUDE"))))
         .build();
     for (name, old) in replaced {
-        match old {
-            Some(old) => env::set_var(name, old),
+        set_variable(&name, old);
+    }
+}
+
+/// Sets or removes an environment variable, which is how `cc` takes its settings inside `zeromq-src`.
+fn set_variable(name: &str, value: Option<impl AsRef<OsStr>>) {
+    // SAFETY: this script calls it only on its main thread, while no other thread runs C code.
+    unsafe {
+        match value {
+            Some(value) => env::set_var(name, value),
             None => env::remove_var(name),
         }
     }
@@ -164,11 +173,9 @@ fn link_stdlib_statically() {
         .args(words)
         .arg("-print-file-name=libstdc++.a")
         .output();
-    let found = found
-        .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-        .unwrap_or_default();
+    let found = found.map_or_default(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
     if Path::new(&found).is_absolute() {
-        env::set_var("CXXSTDLIB_STATIC", "1");
+        set_variable("CXXSTDLIB_STATIC", Some("1"));
     }
 }
 

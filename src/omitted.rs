@@ -73,7 +73,7 @@ impl Omitted {
     /// Adds hosts that the command names, but where no worker of `pool`, or of any pool, runs. `lead` says what that
     /// means for the command, such as "not asked".
     pub(crate) fn add_hosts_without_worker(&mut self, lead: &str, hosts: &[String], pool: Option<&str>) {
-        let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
+        let of_pool = pool.map_or_default(|pool| format!(" of pool {pool}"));
         let why = format!(
             "{lead}: {}, where no worker{of_pool} runs; start one there",
             fold(hosts)

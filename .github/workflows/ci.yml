@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: ${{ matrix.stage == 'release-tests' && 240 || 90 }}
     container:
       # .ci/install uses Debian's package names. The release is pinned, because each new clippy adds lints, and warnings are errors here.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # Tests that switch users or create namespaces need root and its capabilities. --init reaps orphaned processes.
       options: --privileged --init
     steps:
@@ -53,6 +53,5 @@ jobs:
             ~/.cache/ccache
             ~/.cache/zhit
             target/debug
-            target/oldest
           key: ${{ matrix.stage }}-${{ hashFiles('.github/workflows/ci.yml', '.ci/install', 'Cargo.lock', 'tests/requirements.txt') }}
       - run: .ci/run ${{ matrix.stage }}

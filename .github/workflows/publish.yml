@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The keys in .ci/passed include the compiler's version, so this must be the very Rust that ran .ci/release, patch release included.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -50,7 +50,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init # Reaps orphaned processes.
     steps:
       - uses: actions/checkout@v5
@@ -63,7 +63,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: apt-get update && apt-get install -y --no-install-recommends cmake composer default-jdk-headless npm php-zip python3-venv
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: apt-get update && apt-get install -y --no-install-recommends cmake composer default-jdk-headless php-zip python3-venv
       - run: packaging/check-packages dist
       - name: Install the Debian package with its scripts
         run: apt-get install -y ./dist/*_"$(dpkg --print-architecture)".deb && packaging/check-cluster /usr/bin/zhit
@@ -140,5 +143,5 @@ jobs:
           name: dist
       - uses: actions/setup-node@v5
         with:
-          node-version: 24 # Its npm supports trusted publishing.
+          node-version: 26
       - run: npm publish ./zhit-*.tgz

@@ -12,4 +12,4 @@ jobs:
   release:
     uses: ./.github/workflows/ci.yml
     with:
-      stages: '["release-tests", "analysis", "benchmarks", "fuzzing", "oldest-rust"]'
+      stages: '["release-tests", "analysis", "benchmarks", "fuzzing"]'

@@ -408,7 +408,7 @@ pub fn over(over: &Over) -> Bytes {
     let mut numbers = over.code.to_be_bytes().to_vec();
     numbers.extend(over.answered.to_be_bytes());
     numbers.extend(over.maybe.to_be_bytes());
-    let busy = over.busy.map(|busy| frame(BUSY, &[], busy.word())).unwrap_or_default();
+    let busy = over.busy.map_or_default(|busy| frame(BUSY, &[], busy.word()));
     [busy, frame(OVER, &numbers, &over.text)].concat().into()
 }
 

@@ -245,7 +245,7 @@ impl Slot {
             nonce: probe.nonce,
             slot: probe.slot,
             path: probe.path,
-            ..self.hit.as_ref().map(|hit| hit.describe(now)).unwrap_or_default()
+            ..self.hit.as_ref().map_or_default(|hit| hit.describe(now))
         }
     }
 

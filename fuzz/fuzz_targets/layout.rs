@@ -27,7 +27,7 @@ fuzz_target!(
         for cluster in [None, Some("farm")] {
             match parse("layout.yaml", text, cluster) {
                 Ok(layout) => assert_eq!(changes(&layout, &layout), [""; 0]),
-                Err(error) => assert!(!error.to_string().is_empty()),
+                Err(error) => assert_ne!(error, ""),
             }
         }
     }

@@ -37,7 +37,9 @@ fn seeds() -> Option<Vec<u8>> {
         (1, &[leased(1), Step::Started(1)][..]),
         (2, &[leased(2), Step::Ended(ClosedReason::Done)]),
     ] {
-        steps.iter().for_each(|step| file.slot(slot).write(*step));
+        for step in steps {
+            file.slot(slot).write(*step);
+        }
     }
     file.begin_broadcast(BroadcastId([3; 16]));
     let worker = (0..file.words().count()).flat_map(|word| file.words().load(word).to_ne_bytes());
@@ -54,7 +56,9 @@ fuzz_target!(
         let (leases, known_since) = broker.leases();
         let worker = WorkerFile::parse(numbers(worker));
         let mut workers: Vec<_> = worker.and_then(|file| file.state(MEMBER)).into_iter().collect();
-        workers.iter_mut().for_each(|worker| worker.alive = state.serves);
+        for worker in &mut workers {
+            worker.alive = state.serves;
+        }
         let config = Config {
             host: "alpha".to_owned(),
             pid: 1,

@@ -20,6 +20,10 @@ pub fn join(first: &[u8], second: &[u8]) -> Option<Vec<u8>> {
 
 /// Writes the first inputs of a target to the folder where `fuzz/run` looks for them. Leaves out long
 /// inputs, because they make fuzzing slow.
+///
+/// # Panics
+///
+/// If the folder cannot be written.
 pub fn seed(target: &str, inputs: impl IntoIterator<Item = Vec<u8>>) {
     const LONGEST: usize = 8 * 1024;
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);

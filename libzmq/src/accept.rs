@@ -32,7 +32,7 @@ static SPARE: Mutex<Option<File>> = Mutex::new(None);
 
 /// Accepts a connection like accept4(2). If its descriptor is among the last ones, closes the connection, and reports
 /// that the peer has aborted it (`ECONNABORTED`).
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn zhit_accept4(
     listener: c_int,
     address: *mut sockaddr,

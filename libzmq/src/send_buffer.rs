@@ -19,7 +19,7 @@ pub(crate) fn enlarge(socket: c_int) {
 }
 
 /// Connects like connect(2). libzmq calls this function instead, because `build.rs` renames the call.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn zhit_connect(socket: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
     // SAFETY: the caller passes a valid address, and every address begins with its family.
     if c_int::from(unsafe { (*address).sa_family }) == libc::AF_UNIX {

@@ -30,7 +30,7 @@ fn is_named(all: &Coordinator, host: &str) -> bool {
 
 fn of_pool(all: &Coordinator) -> String {
     let pool = all.config().targets.pool.as_ref();
-    pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default()
+    pool.map_or_default(|pool| format!(" of pool {pool}"))
 }
 
 /// What the finished broadcast has left out among the hosts that it knows.

@@ -114,7 +114,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
         "processes" => "Number of processes [default: the layout's, or 1]",
         _ => return flag,
     };
-    let long = flag.get_long_help().map(ToString::to_string).unwrap_or_default();
+    let long = flag.get_long_help().map_or_default(ToString::to_string);
     let long = long
         .split_once("\n\n")
         .map(|(_, details)| format!("{help}\n\n{details}"));

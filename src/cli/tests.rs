@@ -71,7 +71,7 @@ fn every_flag_has_help_and_every_value_a_name() {
     ];
     assert_eq!(commands.len(), abouts.len());
     for (part, begins) in commands.iter().zip(abouts) {
-        let about = part.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = part.get_about().map_or_default(ToString::to_string);
         assert!(about.starts_with(begins), "{}: {about}", part.get_name());
     }
     for part in commands {
@@ -86,7 +86,7 @@ fn every_flag_has_help_and_every_value_a_name() {
                     "{what}"
                 );
                 // `--help` would show clap's text about the default as an extra paragraph.
-                let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
+                let help = flag.get_help().map_or_default(ToString::to_string);
                 for default in flag.get_default_values() {
                     let default = format!("[default: {}]", default.display());
                     assert!(help.contains(&default), "{what} has no {default}");

@@ -98,6 +98,6 @@ mod tests {
         referrals.on_message(None, &referral("delta"));
         assert_eq!(names(&referrals), ["beta"]);
         referrals.on_message(Some("beta"), &referral("delta"));
-        assert!(names(&referrals).is_empty());
+        assert_eq!(names(&referrals), [""; 0]);
     }
 }

@@ -82,7 +82,7 @@ impl Broker {
     fn last_turn(&self) -> LastTurn {
         LastTurn {
             pid: self.pid,
-            turned_at: self.file.as_ref().map(BrokerFile::turned_at).unwrap_or_default(),
+            turned_at: self.file.as_ref().map_or_default(BrokerFile::turned_at),
         }
     }
 }

@@ -121,7 +121,7 @@ impl<'a> WatchedWorkers<'a> {
                 continue;
             };
             let has_ended = life_of_worker(self.dir, worker) == Life::Ended;
-            let slots = file.state(worker).map(|state| state.slots).unwrap_or_default();
+            let slots = file.state(worker).map_or_default(|state| state.slots);
             for (number, (activity, slot)) in (1..).zip(file.slots().zip(slots)) {
                 let hit = slot.last.filter(|hit| hit.over.is_none());
                 records.push(SlotRecord {

@@ -195,7 +195,7 @@ impl<'a, 'b> HostConnection<'a, 'b> {
         let pong = self.ping();
         self.inquirer.shows_all_hosts = false;
         let hosts = self.inquirer.brokers.hosts_of_broker();
-        Ok((pong?, hosts.map(|(_, hosts)| hosts.to_vec()).unwrap_or_default()))
+        Ok((pong?, hosts.map_or_default(|(_, hosts)| hosts.to_vec())))
     }
 
     /// Adds the `hosts` of this host's layout that the command cannot reach, because its own layout lacks them.

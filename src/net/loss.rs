@@ -93,9 +93,9 @@ fn stuck_peer(line: &str) -> Option<IpAddr> {
 
 /// Parses an address. The kernel prints each group of four bytes as a number in the byte order of the machine.
 fn parse_ip(digits: &str) -> Option<IpAddr> {
-    let groups = digits.as_bytes().chunks_exact(8);
-    let number = |group| u32::from_str_radix(std::str::from_utf8(group).ok()?, 16).ok();
-    let bytes: Vec<u8> = groups.filter_map(number).flat_map(u32::to_ne_bytes).collect();
+    let (groups, _) = digits.as_bytes().as_chunks::<8>();
+    let number = |group: &[u8; 8]| u32::from_str_radix(str::from_utf8(group).ok()?, 16).ok();
+    let bytes: Vec<u8> = groups.iter().filter_map(number).flat_map(u32::to_ne_bytes).collect();
     if let Ok(bytes) = <[u8; 4]>::try_from(&bytes[..]) {
         return Some(Ipv4Addr::from(bytes).into());
     }

@@ -231,6 +231,7 @@ fn question(id: u16, name: &str) -> simple_dns::Result<Vec<u8>> {
         opt_codes: Vec::new(),
         udp_packet_size: UDP_BYTES_MAX,
         version: 0,
+        flags: 0,
     });
     packet.build_bytes_vec()
 }

@@ -387,7 +387,7 @@ mod tests {
     #[test]
     fn a_broker_with_an_unknown_layout_may_have_kept_the_key() {
         let (old_keys, notes) = compare(&[("one", "ab1", "a1"), ("old", "ab2", "ab2")]);
-        assert!(old_keys.certain.is_empty());
+        assert_eq!(old_keys.certain, [""; 0]);
         assert_eq!(old_keys.possible, ["old"]);
         assert!(
             matches!(&notes[..], [note] if note.contains("on old did not list its keys")),

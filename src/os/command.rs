@@ -58,7 +58,7 @@ impl Command {
     pub(crate) fn start(words: &[OsString], variables: &[(&str, String)], stop: &Stop) -> Result<Self, Failure> {
         stop.share_terminal(true);
         Self::spawn(words, variables).map_err(|error| {
-            let program = words.first().map(|word| word.to_string_lossy()).unwrap_or_default();
+            let program = words.first().map_or_default(|word| word.to_string_lossy());
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             let exit = Exit::Command(if is_missing { NOT_FOUND } else { NOT_STARTED });
             ExitError::with(exit, format!("cannot start {program}: {error}"))

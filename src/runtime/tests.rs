@@ -292,7 +292,7 @@ fn a_worker_lives_on_if_its_lock_file_was_replaced() {
     fs::remove_file(dir.path().join("host.lock")).unwrap();
     assert_eq!(life_of_worker(&dir, member), Life::Runs);
     let anew = HostLock::open(&dir).unwrap();
-    assert!(anew.workers().unwrap().is_empty());
+    assert_eq!(anew.workers().unwrap(), []);
     assert_eq!(life_of_worker(&dir, member), Life::Runs);
     drop(worker);
     assert_eq!(life_of_worker(&dir, member), Life::Ended);
@@ -333,5 +333,5 @@ fn two_workers_never_have_the_same_number() {
             });
         }
     });
-    assert!(HostLock::open(&dir).unwrap().workers().unwrap().is_empty());
+    assert_eq!(HostLock::open(&dir).unwrap().workers().unwrap(), []);
 }

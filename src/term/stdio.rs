@@ -90,7 +90,6 @@ fn patiently(
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read as _;
     use std::thread;
 
     use super::*;

@@ -45,7 +45,7 @@ pub(super) fn refuse_other_commands(presence: &Presence, dir: &RuntimeDir, stop:
     {
         if clock::now() >= until {
             withdraw(presence);
-            let pid = pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
+            let pid = pid.map_or_default(|pid| format!(" (pid {pid})"));
             return Err(format!(
                 "cannot join pool {DEFAULT_POOL}: worker {worker}{pid} serves it with another command or directory, and a request \
                  could reach either; stop that worker, choose another --pool, or share the pool with --pool {DEFAULT_POOL}"

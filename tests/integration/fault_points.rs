@@ -81,7 +81,7 @@ fn a_caller_whose_worker_dies_after_consuming_its_first_bytes_gets_no_other_slot
     next.wait_for_stderr("serves pool");
     worker.end_by(Signal::KILL);
     assert_eq!(client.reply(), Reply::End);
-    assert!(logged_requests(&host).is_empty());
+    assert_eq!(logged_requests(&host), [""; 0]);
     drop(client);
     listener.end_by(Signal::TERM).code(0);
     host.stop();

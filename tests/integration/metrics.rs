@@ -119,7 +119,7 @@ fn silent_and_slow_clients_do_not_delay_others() {
     // The server closed the oldest connections to make room for newer ones.
     let mut end = Vec::new();
     let _ = silent[0].read_to_end(&mut end);
-    assert!(end.is_empty());
+    assert_eq!(end, b"");
     server.end_by(Signal::TERM).code(0);
     host.stop();
 }

@@ -158,10 +158,7 @@ fn names_in_fish() -> String {
             .get_arguments()
             .filter(|argument| cli::has_names(name, argument))
         {
-            let flag = argument
-                .get_long()
-                .map(|flag| format!("-l {flag} -r "))
-                .unwrap_or_default();
+            let flag = argument.get_long().map_or_default(|flag| format!("-l {flag} -r "));
             let line = format!("complete -c zhit -n \"{condition}\" {flag}-f -a \"(__fish_zhit_names)\"\n");
             lines.push_str(&line);
         }
@@ -174,7 +171,7 @@ fn overview(zhit: &Command) -> Vec<u8> {
     let mut page = begin(zhit, "zhit");
     page.control("SH", ["COMMANDS"]);
     for command in zhit.get_subcommands() {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         let reference = reference(&format!("zhit-{}", command.get_name()), "1");
         page.control("TP", []).text(reference).text([roman(about)]);
     }
@@ -267,7 +264,7 @@ fn begin(command: &Command, name: &str) -> Roff {
         // Turn off hyphenation and justification, which would distort names and commands.
         .control("nh", [])
         .control("ad", ["l"]);
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let (first, rest) = about.split_at(1);
     page.control("SH", ["NAME"])
         .text([roman(format!("{name} - {}{rest}", first.to_lowercase()))]);
@@ -277,7 +274,7 @@ fn begin(command: &Command, name: &str) -> Roff {
     let (program, arguments) = usage.split_at(usage.find(" [").unwrap_or(usage.len()));
     page.control("SH", ["SYNOPSIS"]).text([bold(program), roman(arguments)]);
     page.control("SH", ["DESCRIPTION"]);
-    let description = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+    let description = command.get_long_about().map_or_default(ToString::to_string);
     // The first paragraph is already in NAME.
     let (_, description) = description.split_once("\n\n").unwrap_or_default();
     paragraphs(&mut page, "PP", description);
@@ -368,7 +365,7 @@ fn entry(page: &mut Roff, argument: &Arg) {
     }
     page.control("TP", []).text(header);
     let help = argument.get_long_help().or_else(|| argument.get_help());
-    let help = help.map(ToString::to_string).unwrap_or_default();
+    let help = help.map_or_default(ToString::to_string);
     paragraphs(page, "IP", &help);
     let values = argument.get_possible_values();
     let values = values

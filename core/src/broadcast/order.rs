@@ -62,7 +62,7 @@ mod tests {
         };
         let mut all: Vec<Recipient> = names.split(' ').map(recipient).collect();
         let targets = Targets {
-            globs: to.map(|to| Glob::parse_list(to).unwrap()).unwrap_or_default(),
+            globs: to.map_or_default(|to| Glob::parse_list(to).unwrap()),
             tags: tags.to_vec(),
             ..Targets::default()
         };

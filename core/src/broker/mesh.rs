@@ -301,7 +301,7 @@ impl Mesh {
     /// Hash of this broker's layout.
     pub(super) fn layout(&self) -> LayoutDigest {
         let greeting = self.own_greeting.as_ref();
-        greeting.map(|greeting| greeting.layout).unwrap_or_default()
+        greeting.map_or_default(|greeting| greeting.layout)
     }
 
     pub(super) fn is_unreachable(&self, shared: &Shared, host: &str) -> bool {

@@ -232,7 +232,7 @@ impl Operations {
 }
 
 fn starter_of(worker: &RegisteredWorker) -> Starter {
-    worker.layout.as_ref().map(|layout| layout.starter).unwrap_or_default()
+    worker.layout.as_ref().map_or_default(|layout| layout.starter)
 }
 
 /// Answers an order. `refusal` is empty if the broker carried it out.

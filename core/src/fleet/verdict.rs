@@ -102,10 +102,7 @@ impl Fleet {
             VersionStatus::Refused => "so it is refused until the next reload".to_owned(),
             _ => format!("so it gets one Hit every {}", format_duration(self.policy().grace)),
         };
-        let old = self
-            .fate_of_old_version()
-            .map(|fate| format!("; {fate}"))
-            .unwrap_or_default();
+        let old = self.fate_of_old_version().map_or_default(|fate| format!("; {fate}"));
         let error = self.rollout.last_error();
         let error = error.map_or_else(String::new, |error| format!("; the last error was {error}"));
         Some(format!("the new server has {harm} and served none, {next}{old}{error}"))

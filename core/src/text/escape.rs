@@ -111,7 +111,7 @@ mod tests {
         let mut escaper = Escaper::new(false);
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(escaper.feed(&all).as_ref(), &all[..]);
-        assert!(escaper.finish().is_empty());
+        assert_eq!(escaper.finish(), b"");
     }
 
     #[test]

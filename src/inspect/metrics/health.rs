@@ -71,7 +71,7 @@ impl Health {
                 pong.host
             )),
             Some(pong) => {
-                let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
+                let of_pool = pool.map_or_default(|pool| format!(" of pool {pool}"));
                 let cause = public_cause(pong, pool).map(|cause| format!(": {cause}"));
                 let cause = cause.unwrap_or_default();
                 Some(format!(

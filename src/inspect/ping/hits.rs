@@ -261,7 +261,7 @@ HIT               SLOT        POOL   STATE        FOR   HELD  CLIENT            
         };
         assert_eq!(asked(None, None), ["alpha/w1/2"]);
         assert_eq!(asked(Some("alpha/w1/2"), Some("pool1")), ["alpha/w1/2"]);
-        assert!(asked(Some("alpha/w1/1"), None).is_empty());
-        assert!(asked(None, Some("pool2")).is_empty());
+        assert_eq!(asked(Some("alpha/w1/1"), None), [""; 0]);
+        assert_eq!(asked(None, Some("pool2")), [""; 0]);
     }
 }

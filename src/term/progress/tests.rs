@@ -14,7 +14,8 @@ struct Screen(Arc<Mutex<String>>);
 
 impl Screen {
     fn contents(&self) -> String {
-        let mut terminal = vt100::Parser::new(ROWS, COLUMNS, 0);
+        let [rows, columns] = [ROWS, COLUMNS].map(|size| size.try_into().expect("a size above 0"));
+        let mut terminal = vt100::Parser::new(rows, columns, 0);
         terminal.process(self.0.lock().expect("a lock").as_bytes());
         terminal.screen().contents().trim_end().to_owned()
     }

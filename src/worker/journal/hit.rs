@@ -317,9 +317,7 @@ impl Journal {
                     bytes,
                     took,
                     status,
-                    note: reason
-                        .map(|reason| Status::of_failure(code, &reason).1)
-                        .unwrap_or_default(),
+                    note: reason.map_or_default(|reason| Status::of_failure(code, &reason).1),
                     method: call.method,
                     raised: call.raised,
                     returned: call.returned,

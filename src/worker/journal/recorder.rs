@@ -132,7 +132,7 @@ impl Recorder {
 
     /// The first frame of a file.
     pub(super) fn describe(&self, slot: SlotId, hit: HitId, file: &SlotFile) -> Vec<u8> {
-        let (client, label) = file.newest().map(|hit| (hit.client, hit.label)).unwrap_or_default();
+        let (client, label) = file.newest().map_or_default(|hit| (hit.client, hit.label));
         let facts = [
             ("time", format_rfc3339_seconds(clock::system_time()).to_string()),
             ("host", self.host.clone()),

@@ -646,7 +646,7 @@ impl HandlerRunner {
             state.pid = self.serving_pid(server).unwrap_or(0);
             state.thread = 0;
         }
-        state.method = server.map(ServerConnection::method).unwrap_or_default();
+        state.method = server.map_or_default(ServerConnection::method);
         if let Some(server) = server
             && let Some(late) = server.late()
             && let Some(served) = self.file.served()

@@ -28,7 +28,7 @@ case "$0 $*" in
 esac
 """
 TIER = ["python39", "python314", "python314t", "python315", "python-modes", "search", "release-rest"]
-RUST, BUILD, REPLAY = ["oldest-rust", "analysis", "fuzzing"], ["packages", "install"], ["previous"]
+RUST, BUILD, REPLAY = ["analysis", "fuzzing"], ["packages", "install"], ["previous"]
 
 
 class Checkout:
@@ -143,7 +143,7 @@ def test_another_machine_rebuilds_the_packages_only_if_a_stage_uses_them(checkou
 
 def test_a_time_limit_postpones_stages_that_took_longer_or_never_ran(checkout):
     checkout.write(".ci/passed", "analysis old 2027-01-01 30\nfuzzing old 2027-01-01 5\n")
-    assert "no time was left for: oldest-rust analysis\n" in checkout.run("--minutes", "10", *RUST, code=3)
+    assert "no time was left for: analysis search\n" in checkout.run("--minutes", "10", *RUST, "search", code=3)
     assert checkout.ran() == [".ci/run fuzzing"]
 
 

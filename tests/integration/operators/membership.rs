@@ -110,7 +110,7 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
             scope.spawn(move || {
                 while !load.is_over.load(Ordering::Relaxed) {
                     match sockets.get(index) {
-                        Some(socket) => assert!(!text(Client::connect(socket).ask(b"x")).is_empty()),
+                        Some(socket) => assert_ne!(text(Client::connect(socket).ask(b"x")), ""),
                         None => assert!(is_echoed_over_tls(tls, &at[2])),
                     }
                     served.fetch_add(1, Ordering::Relaxed);

@@ -189,7 +189,7 @@ fn a_snapshot_of_a_listener_holds_no_key_of_a_later_session() {
     let key = u128::from_str_radix(name.rsplit('/').next().expect("a key"), 16).expect("a key");
     let forms = [key.to_be_bytes(), key.to_le_bytes()];
     // An allocation starts at a multiple of 16, and so does each key in a list.
-    assert!(!before.chunks_exact(16).any(|part| part == forms[0] || part == forms[1]));
+    assert!(!before.as_chunks().0.iter().any(|part| forms.contains(part)));
     assert!(text(caller.ask(b"x")).ends_with("request 1"));
     drop(caller);
     site.stop();

@@ -80,7 +80,7 @@ impl World {
             return;
         }
         self.faults.may_lose_broker &= !is_lost;
-        self.hosts[host].kill(self.clock, Some(until).filter(|_| !is_lost));
+        self.hosts[host].kill(self.clock, (!is_lost).then_some(until));
     }
 
     fn pause_broker(&mut self, host: usize) {

@@ -355,7 +355,7 @@ impl World {
         worker.highest_term = worker.highest_term.max(due.new_broker.unwrap_or_default());
         let next_turn_at = worker.next_turn_at.min(watcher.next_deadline());
         worker.next_turn_at = next_turn_at.max(now + Duration::from_micros(50));
-        worker.watcher = Some(watcher).filter(|_| worker.alive);
+        worker.watcher = worker.alive.then_some(watcher);
         if let Some(pid) = self.dirs[worker.dir].broker.filter(|_| due.ping) {
             let process = self.process_mut(pid);
             process.pinging_workers.push(index);

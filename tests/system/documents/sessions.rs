@@ -87,7 +87,7 @@ fn sessions(blocks: &[Block]) -> Vec<(&Block, Vec<Step>)> {
         let (_, steps) = sessions.last_mut().expect("`sh continued` must follow `sh session`");
         steps.push(Step {
             commands: block.text.clone(),
-            shown: shown.map(|shown| shown.text.clone()).unwrap_or_default(),
+            shown: shown.map_or_default(|shown| shown.text.clone()),
         });
     }
     sessions

@@ -125,7 +125,7 @@ impl Site {
         self.zhit(&["client", "--pool", "app", "--wait", "1m", "t"])
             .run()
             .code(0);
-        assert!(!text(Client::connect(&self.host.room().join("app.sock")).ask(b"t")).is_empty());
+        assert_ne!(text(Client::connect(&self.host.room().join("app.sock")).ask(b"t")), "");
     }
 
     /// Starts two requests that never end, and waits until their handlers have written their files.

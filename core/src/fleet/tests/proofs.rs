@@ -136,7 +136,7 @@ fn a_running_proof_passes_after_a_second_once_its_trial_blocks_the_pool() {
         [2100]
     );
     for trouble in [MissedDeadline, Fault] {
-        assert!(passes(tried, &[(1, trouble), (2000, BlockingTick)]).is_empty());
+        assert_eq!(passes(tried, &[(1, trouble), (2000, BlockingTick)]), [] as [u64; 0]);
     }
 }
 

@@ -182,7 +182,7 @@ fn a_majority_kills_at_once_and_retries_after_an_interval() {
         (tally.len(), tally[0].votes, tally[0].of, tally[0].needed),
         (1, 2, 3, 2)
     );
-    assert!(kills(&worker.run(SPAN_MS + 1400)).is_empty());
+    assert_eq!(kills(&worker.run(SPAN_MS + 1400)), [] as [&Tally; 0]);
     assert_eq!(
         kills(&worker.run(SPAN_MS + 1700)).len(),
         1,
@@ -194,7 +194,7 @@ fn a_majority_kills_at_once_and_retries_after_an_interval() {
 fn one_of_two_workers_kills_only_if_the_other_is_stopped() {
     let mut alone = TestWorker::new(2);
     let actions = alone.run(60_000);
-    assert!(kills(&actions).is_empty());
+    assert_eq!(kills(&actions), [] as [&Tally; 0]);
     let reports = actions
         .iter()
         .filter(|action| matches!(action, Action::NoMajority(..)))
@@ -205,7 +205,7 @@ fn one_of_two_workers_kills_only_if_the_other_is_stopped() {
     stopped.others[0].2 = Some(0);
     let patiences = 2 * PATIENCE.as_millis() as u64;
     let actions = stopped.run(patiences - 1);
-    assert!(kills(&actions).is_empty());
+    assert_eq!(kills(&actions), [] as [&Tally; 0]);
     let silent = |action: &Action| matches!(action, Action::NoMajority(_, tally, _) if tally.silent == ["w1"]);
     assert!(actions.iter().any(silent), "{actions:?}");
     let actions = stopped.run(patiences + 100);
@@ -266,7 +266,7 @@ fn a_worker_that_was_stopped_restarts_its_clocks() {
     worker.turn();
     assert!(withdrawn(&worker.actions, "this worker was itself stopped"));
     let again = worker.now_ms + SPAN_MS;
-    assert!(kills(&worker.run(again - 1)).is_empty());
+    assert_eq!(kills(&worker.run(again - 1)), [] as [&Tally; 0]);
     assert_eq!(kills(&worker.run(again)).len(), 1);
 }
 
@@ -279,7 +279,7 @@ fn a_new_broker_gets_no_vote_for_the_silence_of_the_previous_one() {
         ..hung()
     });
     worker.turn();
-    assert!(kills(&worker.run(2 * SPAN_MS - 2)).is_empty());
+    assert_eq!(kills(&worker.run(2 * SPAN_MS - 2)), [] as [&Tally; 0]);
     worker.broker = None;
     worker.turn();
     assert_eq!(worker.run(60_000), []);

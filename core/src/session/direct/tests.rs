@@ -281,7 +281,7 @@ fn with_route_direct_no_request_goes_through_the_broker() {
     let mut bench = bench_with(Routing::Direct);
     let (_, open) = bench.out.pop().unwrap();
     let Message::Open(open) = open else { panic!("it opens") };
-    assert!(open.packet.segments.is_empty());
+    assert_eq!(open.packet.segments, []);
     bench.receive(opened(&bench));
     assert_eq!(sent(&mut bench), [""; 0]);
     bench.hit.on_direct_route(bench.now);

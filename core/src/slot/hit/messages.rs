@@ -43,7 +43,7 @@ impl Hit {
     /// State, progress and sizes of the running request.
     fn work(&self) -> State {
         let request = self.phase.request();
-        let report = request.map(|request| request.report.clone()).unwrap_or_default();
+        let report = request.map_or_default(|request| request.report.clone());
         let state = if self.is_over() {
             WorkState::Ending
         } else {

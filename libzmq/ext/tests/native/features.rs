@@ -10,9 +10,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::{set_socket_linger, socket_send_buffer_size};
-use rustix::process::{getrlimit, setrlimit, Resource};
+use rustix::process::{Resource, getrlimit, setrlimit};
 
-use super::{socket, WAIT_MAX_MS};
+use super::{WAIT_MAX_MS, socket};
 
 const O_CLOEXEC: u32 = 0o2_000_000;
 const SOCKETS_DEFAULT_MAX: usize = 1023;

@@ -1,14 +1,14 @@
 //! Tests that bodies arrive unchanged, that large ones are not copied, and when libzmq drops them.
 
 use std::os::fd::AsRawFd as _;
-use std::sync::mpsc::{channel, Receiver, Sender, TryRecvError};
+use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
 use zmq::{Context, Error};
-use zmq_ext::{into_bytes, send_bytes, RECV_COPY_BYTES_MAX, SEND_COPY_BYTES_MAX};
+use zmq_ext::{RECV_COPY_BYTES_MAX, SEND_COPY_BYTES_MAX, into_bytes, send_bytes};
 
-use super::{socket, WAIT_MAX_MS};
+use super::{WAIT_MAX_MS, socket};
 
 const WAIT_MAX: Duration = Duration::from_millis(WAIT_MAX_MS as u64);
 const MIB: usize = 1 << 20;

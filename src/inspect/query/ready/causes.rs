@@ -202,5 +202,5 @@ impl LatestAnswers {
 
 fn of_pool(options: &PingOptions) -> String {
     let pool = options.pool.as_ref();
-    pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default()
+    pool.map_or_default(|pool| format!(" of pool {pool}"))
 }

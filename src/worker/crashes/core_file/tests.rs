@@ -195,7 +195,7 @@ fn an_unfinished_core_file_is_deleted() {
         bench.dump_of(7, name);
         let why = bench.collect(7, &allowance, false).unwrap_err();
         assert!(why.contains("could not finish"), "{why}");
-        assert!(bench.names().is_empty());
+        assert_eq!(bench.names(), [""; 0]);
     }
 }
 

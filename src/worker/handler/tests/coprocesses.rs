@@ -130,7 +130,7 @@ fn the_rest_of_a_failed_reply_is_dropped() {
     let mut hit = Served::of(script, NO_LIMITS);
     let asked = hit.ask_with(b"x".to_vec(), 0);
     assert_eq!(asked.end, end(Status::Exit(7), "no", NextHandler::Same));
-    assert!(asked.body.is_empty());
+    assert_eq!(asked.body, b"");
     let asked = hit.ask(b"next".to_vec());
     assert_eq!(
         (&asked.body[..], asked.end),

@@ -120,10 +120,7 @@ impl SocketLine {
         if self.named.0 == request {
             return self.named.1.call(request <= self.replies);
         }
-        self.claim
-            .calls()
-            .map(|calls| calls.of_request(request))
-            .unwrap_or_default()
+        self.claim.calls().map_or_default(|calls| calls.of_request(request))
     }
 
     /// The server sent output at this time, either here or directly to the caller.
@@ -296,7 +293,7 @@ impl Line for SocketLine {
         if self.named.0 > self.replies {
             return self.named.1.running().to_owned();
         }
-        self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
+        self.claim.calls().map_or_default(|calls| calls.running())
     }
 
     fn host(&self) -> &str {

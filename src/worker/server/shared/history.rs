@@ -94,7 +94,7 @@ impl History {
     }
 
     fn set_last(&mut self, now: Moment, how: String, report: Option<&Path>) {
-        let report = report.map(|path| path.display().to_string()).unwrap_or_default();
+        let report = report.map_or_default(|path| path.display().to_string());
         self.last_at = now;
         self.totals.last = Some(Crash { ago_ms: 0, how, report });
     }

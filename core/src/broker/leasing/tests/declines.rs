@@ -29,7 +29,7 @@ fn reminded() -> Bench {
 fn a_hit_moves_only_once_the_last_reminder_is_declined() {
     let mut bench = reminded();
     decline(&mut bench, Some(0));
-    assert!(bench.sent().is_empty());
+    assert_eq!(bench.sent(), [""; 0]);
     decline(&mut bench, Some(1));
     assert_eq!(bench.sent(), ["OPEN to idle"]);
 }
