@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 8 << 20;
 pub(crate) fn keep(test: &str, room: &Path, report: &str) -> io::Result<String> {
     let program = env::current_exe()?;
     let report = format!("{report}\nto repeat it: {}", command(&program, test));
-    let folder = folder(&program, test);
+    let folder = folder(test);
     let saved = copy_folder(room, &folder).and_then(|()| fs::write(folder.join("report.txt"), &report));
     Ok(match saved {
         Ok(()) => format!("{report}\nits logs are in {}", folder.display()),
@@ -26,11 +26,10 @@ pub(crate) fn keep(test: &str, room: &Path, report: &str) -> io::Result<String> 
     })
 }
 
-/// `program` is `TARGET/PROFILE/deps/NAME-HASH`. The pid keeps a later run from overwriting the evidence.
-fn folder(program: &Path, test: &str) -> PathBuf {
-    let target = program.ancestors().nth(3).unwrap_or(Path::new("target"));
+/// The pid keeps a later run from overwriting the evidence.
+fn folder(test: &str) -> PathBuf {
     let name = format!("{}-{}", test.replace("::", "."), process::id());
-    target.join(FOLDER).join(name)
+    crate::profile_directory().with_file_name(FOLDER).join(name)
 }
 
 fn command(program: &Path, test: &str) -> String {

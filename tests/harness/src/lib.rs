@@ -3,6 +3,7 @@
 //! A test program sets `harness = false`, imports this crate with `#[macro_use]` to replace the built-in `#[test]`, and
 //! calls [`main`]. It accepts the usual arguments, and re-executes itself with `--in-this-process NAME` for each test.
 
+mod cargo;
 mod evidence;
 mod excuses;
 mod once;
@@ -21,6 +22,7 @@ pub use harness_macros::test;
 pub use inventory::submit;
 use libtest_mimic::{Arguments, Trial};
 
+pub use self::cargo::profile_directory;
 pub use self::once::build_once;
 pub use self::process::processes_with;
 pub use self::room::{log_for_timeout, note_progress, run_after_timeout, without_time_limit};

@@ -1,9 +1,9 @@
-//! Locates the repository and the build. Cargo gives `CARGO_BIN_EXE_zhit` and `CARGO_TARGET_TMPDIR` only to test
-//! targets, not to libraries.
+//! Locates the repository and the build.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+
+use harness::profile_directory;
 
 pub(crate) fn repository() -> &'static Path {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
@@ -19,13 +19,4 @@ pub(crate) fn zhit() -> &'static str {
 /// Returns the directory for programs that the tests compile.
 pub(crate) fn build_cache() -> PathBuf {
     profile_directory().with_file_name("tmp")
-}
-
-/// The running test is `TARGET/PROFILE/deps/NAME-HASH`.
-fn profile_directory() -> PathBuf {
-    let test = env::current_exe().expect("cannot find the running test");
-    let directory = test.ancestors().nth(2);
-    directory
-        .expect("the test is not in Cargo's target directory")
-        .to_owned()
 }
