@@ -68,10 +68,23 @@ internal static class Sessions
         var first = new Zhit(address, ttl: "10m");
         var text = first.Call<Zhit.Handle>("cart").Save();
         first.Close();
-        using (var last = new Zhit(address, hit: first.Key, wait: "30s"))
+        using (var last = new Zhit(address, hit: first.Key, wait: "30s", timeout: ending == "timeout" ? "200ms" : null))
         {
             switch (ending)
             {
+                case "timeout":
+                    try
+                    {
+                        last.Call("stall");
+                    }
+                    catch (Zhit.Failed failed)
+                    {
+                        Console.WriteLine(failed.Code);
+                    }
+
+                    last.Close();
+                    System.IO.File.WriteAllText("go", "");
+                    break;
                 case "interface":
                     last.As<IShop>();
                     break;

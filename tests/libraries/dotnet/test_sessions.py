@@ -48,3 +48,9 @@ def test_close_keeps_a_session_whose_server_may_take_raw_requests(site):
     printed = site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), "nothing")
     assert printed.startswith("cannot close this session: ")
     assert log(site)[:3] == ["still open", "committed", "next"]
+
+
+def test_close_does_not_wait_for_a_first_call_that_has_timed_out(site):
+    serve(site, "python")
+    assert site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), "timeout") == "124\n"
+    assert log(site)[:2] == ["rolled back", "next"]
