@@ -147,11 +147,7 @@ fn record(types: &Types, record: &Record, name: &str) -> [String; 4] {
         ),
         None => sent,
     };
-    let (variable, parameter) = if keys.is_empty() {
-        ("", "_")
-    } else {
-        ("const fields = ", "record")
-    };
+    let variable = if keys.is_empty() { "" } else { "const fields = " };
     [
         block(&format!("export interface {name}"), declared),
         format!("const $fields_{name} = {};", quote_all(names)),
@@ -163,8 +159,8 @@ fn record(types: &Types, record: &Record, name: &str) -> [String; 4] {
             ],
         ),
         block(
-            &format!("function $write_{name}({parameter}: {name}): unknown"),
-            [format!("return {sent};")],
+            &format!("function $write_{name}(record: {name}): unknown"),
+            ["$checkFields(record);".to_owned(), format!("return {sent};")],
         ),
     ]
 }

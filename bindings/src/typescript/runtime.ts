@@ -364,9 +364,21 @@ function $writeTuple(...writers: $Writer[]): $Writer {
   };
 }
 
+/** Unlike `instanceof`, this also identifies objects from another context of `node:vm`, as in Jest. */
+function $tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1);
+}
+
+/** A promise or a date has no fields, so it would arrive empty. */
+function $checkFields(value: unknown): void {
+  if ($tagOf(value) === "Object") return;
+  throw new TypeError(`cannot send ${$tagOf(value)} as a dict or record: pass a plain object, and await any promise`);
+}
+
 function $writeDict(writeKey: $Writer, write: $Writer): $Writer {
-  return (dict: object) => {
-    if (dict instanceof Map) return new Map([...dict].map(([key, item]) => [writeKey(key), write(item)]));
+  return (dict) => {
+    if ($tagOf(dict) === "Map") return new Map([...dict].map(([key, item]) => [writeKey(key), write(item)]));
+    $checkFields(dict);
     return Object.fromEntries(Object.entries(dict).map(([key, item]) => [key, write(item)]));
   };
 }

@@ -51,6 +51,7 @@ const circle = [];
 circle.push(circle);
 await assert.rejects(show(circle), /nested more than 100/);
 await assert.rejects(show(new URL("a:b")), /cannot send URL/);
+await assert.rejects(show(JSON.rawJSON("1")), /cannot send raw JSON/);
 await assert.rejects(show(new DataView(new ArrayBuffer(1))), /cannot send DataView/);
 await assert.rejects(show(show), /cannot send Function/);
 await assert.rejects(shop.call("echo", 1), /write an array and an object/);

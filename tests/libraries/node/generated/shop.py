@@ -86,6 +86,9 @@ class Shop:
     def by_number(self, value: dict[int, str]) -> dict[int, str]:
         return self._echo(value)
 
+    def by_name(self, value: dict[str, int]) -> dict[str, int]:
+        return self._echo(value)
+
     def integer(self, value: int) -> int:
         return self._echo(value)
 

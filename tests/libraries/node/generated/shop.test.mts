@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { PassThrough, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import test from "node:test";
+import { runInNewContext } from "node:vm";
 import { Handle, Instance, Value } from "zhit";
 import { Cart, Right, Shop, type Item, type Misc } from "./shop.mjs";
 
@@ -51,6 +52,14 @@ check("all other types make the round trip", async (shop) => {
   }
   assert.match(seen, /Path\('\/a\/b'\), raw=b'\\x01', pairs=\{\(1, 2\.0\)\}, by_number=\{1: 2\.0\}, by_name=.*Decimal/);
   assert.deepEqual(await shop.by_number({ value: new Map() }), new Map());
+});
+
+check("a promise or another built-in object is not an empty dict or record", async (shop) => {
+  for (const value of [Promise.resolve(), new Date(), new URLSearchParams("a=b")] as never[]) {
+    await assert.rejects(shop.by_name({ value }), /cannot send \w+ as a dict or record/);
+    await assert.rejects(shop.item({ value: { ...part, label: value } }), /cannot send \w+ as a dict or record/);
+  }
+  assert.deepEqual(await shop.by_name({ value: runInNewContext("new Map([['a', 1]])") }), { a: 1 });
 });
 
 check("an int stays an int, and a float a float", async (shop) => {
