@@ -134,8 +134,8 @@ CLASS = Question(
         Row("recovery from a crash", recovery.title("crash"), SLOWER),
     ),
     verdict=(
-        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. Recovering from a crash takes longer "
-        "than with tools that fork. **Choose pebble** if the whole request "
+        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. Recovering from a crash is slow "
+        "because gdb collects the stacks. **Choose pebble** if the whole request "
         "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
         "rarely busy."
     ),
