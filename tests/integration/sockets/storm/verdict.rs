@@ -81,7 +81,8 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
                 has_stalls && record.caller.deadline.is_some()
             }
             Some((_, End::Over(over))) => {
-                let was_over = record.requests.len() == 1 && previous.is_some_and(may_have_ended_session);
+                let is_first_to_reach = cancelled_at_start(record) == record.requests.len() - 1;
+                let was_over = is_first_to_reach && previous.is_some_and(may_have_ended_session);
                 over.code == HIT_LOST && (was_over || has_ended_hit(record, over))
             }
             _ => true,
@@ -98,12 +99,17 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
 /// The earlier page that shows whether the last record's session is over. If all of a page's requests were cancelled
 /// before they started, zhit answered them itself, so that page could not notice the end of the session.
 fn last_to_reach_the_server(records: &[Record]) -> Option<&Record> {
-    let is_cancelled = |(step, (_, end)): (&Step, &(Ran, End))| {
-        step.act == Act::CancelAtOnce && *end == End::Failed(CANCELLED_BY_ZHIT)
-    };
     let pairs = records.windows(2).rev().take_while(|pair| pair[1].continues);
     let mut earlier = pairs.map(|pair| &pair[0]);
-    earlier.find(|page| page.requests.is_empty() || !page.caller.steps.iter().zip(&page.requests).all(is_cancelled))
+    earlier.find(|page| page.requests.is_empty() || cancelled_at_start(page) < page.requests.len())
+}
+
+/// Counts the requests at the start of a page that were cancelled before they started.
+fn cancelled_at_start(page: &Record) -> usize {
+    let requests = page.caller.steps.iter().zip(&page.requests);
+    requests
+        .take_while(|(step, (_, end))| step.act == Act::CancelAtOnce && *end == End::Failed(CANCELLED_BY_ZHIT))
+        .count()
 }
 
 /// Whether the caller itself caused this `X` frame.
@@ -146,6 +152,30 @@ fn a_cancelled_page_passes_on_the_loss_of_its_session_but_causes_none() {
             ),
             page(Some("key"), Act::Ask, Ran::No, lost),
         ];
+        assert_eq!(check_losses(&records, false).is_ok(), has_cause);
+    }
+}
+
+#[test]
+fn only_a_cancelled_request_delays_the_news_that_a_session_is_over() {
+    let mut rng = Rng::new(0);
+    let mut page = |key: Option<&str>, requests: Vec<(Act, Ran, End)>| {
+        let mut caller = plan::hit(&[Language::C], None, &mut rng).remove(0);
+        caller.steps = requests.iter().map(|&(act, ..)| Step::random(act, &mut rng)).collect();
+        let mut record = Record::new(String::new(), caller, key.map(str::to_owned));
+        record.requests = requests.into_iter().map(|(_, ran, end)| (ran, end)).collect();
+        record
+    };
+    let cut = || (Act::Ask, Ran::No, End::Cut);
+    let answered = || (Act::Ask, Ran::Yes, End::Answered);
+    let cancelled = || (Act::CancelAtOnce, Ran::Maybe, End::Failed(CANCELLED_BY_ZHIT));
+    for (earlier, first, has_cause) in [
+        (cut(), cancelled(), true),
+        (cut(), answered(), false),
+        (answered(), cancelled(), false),
+    ] {
+        let lost = (Act::Ask, Ran::No, End::Over(Over::new(zhit_core::Exit::Lost, "lost")));
+        let records = [page(None, vec![earlier]), page(Some("key"), vec![first, lost])];
         assert_eq!(check_losses(&records, false).is_ok(), has_cause);
     }
 }
