@@ -5,11 +5,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zhit_bindings::{Language, Options};
+use zhit_codegen::{Language, Options};
 use zhit_core::text::Choice;
 
 use crate::client::HitUse;
-use crate::client::call::{Arguments, Bindings, Call, Download, Empty};
+use crate::client::call::{Arguments, Call, Codegen, Download, Empty};
 use crate::os::read_limited;
 use crate::term::{Format, note};
 
@@ -118,7 +118,7 @@ pub(super) struct CallArgs {
 
 impl CallArgs {
     /// Returns the source code that `--methods` must write in this format.
-    pub(super) fn bindings(&self, format: ClientFormat) -> Result<Option<Bindings>, String> {
+    pub(super) fn codegen(&self, format: ClientFormat) -> Result<Option<Codegen>, String> {
         let ClientFormat::Code(language) = format else {
             if self.interface.is_some() || self.package.is_some() || self.import_from.is_some() {
                 return Err(
@@ -136,7 +136,7 @@ impl CallArgs {
             client: self.import_from.clone(),
         };
         options.check(language)?;
-        Ok(Some(Bindings { language, options }))
+        Ok(Some(Codegen { language, options }))
     }
 
     /// Returns the call with `words` as its arguments, or `None` for plain requests.
@@ -144,7 +144,7 @@ impl CallArgs {
         self,
         words: &[OsString],
         hit_use: &HitUse,
-        bindings: Option<Bindings>,
+        codegen: Option<Codegen>,
     ) -> Result<Option<Call>, String> {
         if !self.methods && self.call.is_none() {
             if self.last || !self.new.is_empty() {
@@ -176,7 +176,7 @@ impl CallArgs {
         Ok(Some(Call {
             constructor: (!self.new.is_empty()).then_some(constructor),
             method: self.call,
-            bindings,
+            codegen,
             arguments,
             object: self.object,
             download: self.into.map(download),

@@ -4,8 +4,8 @@
 mod arguments;
 mod arrays;
 mod batch;
-mod bindings;
 mod chunks;
+mod codegen;
 mod conversation;
 mod converter;
 mod data;
@@ -36,7 +36,7 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::session::Session;
 
 pub use self::arguments::{Arguments, Request};
-pub use self::bindings::Bindings;
+pub use self::codegen::Codegen;
 pub use self::conversation::{Call, Conversation, Download, Step};
 use self::converter::{Converter, Event};
 use self::destination::Destination;

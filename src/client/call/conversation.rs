@@ -13,7 +13,7 @@ use zhit_core::protocol::{Moment, Status};
 
 use super::arguments::{Arguments, Request};
 use super::batch::Batch;
-use super::bindings::Bindings;
+use super::codegen::Codegen;
 use super::document::Value;
 use super::json::Json;
 use super::printing::{Printing, Stream};
@@ -42,7 +42,7 @@ pub struct Call {
     /// `None` lists the methods.
     pub method: Option<String>,
     /// Replaces the list of methods.
-    pub bindings: Option<Bindings>,
+    pub codegen: Option<Codegen>,
     /// The method's arguments.
     pub arguments: Arguments,
     /// The handle to call instead of the instance.
@@ -86,7 +86,7 @@ impl Step {
 #[derive(Debug)]
 enum Phase {
     Open { request: Request, then: Box<Self> },
-    List(Option<Bindings>),
+    List(Option<Codegen>),
     Call,
     Next { generator: u64, batch: Option<Batch> },
     Close,
@@ -113,7 +113,7 @@ impl Conversation {
     pub fn start(call: Call, format: Format) -> (Self, Step) {
         let (mut phase, mut keys) = match call.method {
             Some(method) => (Phase::Call, vec![("method", Json::text(method))]),
-            None => (Phase::List(call.bindings), action("list")),
+            None => (Phase::List(call.codegen), action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
         if matches!(phase, Phase::Call) && (!call.closes || matches!(call.download, Some(Download::File(_)))) {
@@ -195,7 +195,7 @@ impl Conversation {
                 return Ok(Step::Send(request));
             }
             Phase::List(None) => self.printing.message(Role::Signatures, message)?,
-            Phase::List(Some(bindings)) => match bindings.write(&message) {
+            Phase::List(Some(codegen)) => match codegen.write(&message) {
                 Ok(code) => self.printing.text(code),
                 Err(why) => self.unwritten = Some(why),
             },

@@ -1,11 +1,11 @@
 //! `--methods`.
 
 use serde_json::json;
-use zhit_bindings::{Language, Options};
+use zhit_codegen::{Language, Options};
 use zhit_core::protocol::{Moment, Status};
 
 use super::{Call, Conversation, Format, talk};
-use crate::client::call::Bindings;
+use crate::client::call::Codegen;
 
 #[test]
 fn the_text_merges_the_types_of_python_methods_and_json_adds_them() {
@@ -63,7 +63,7 @@ fn generating() -> Call {
     };
     let language = Language::TypeScript;
     Call {
-        bindings: Some(Bindings { language, options }),
+        codegen: Some(Codegen { language, options }),
         ..Call::default()
     }
 }

@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 TEXTS = ["class", "new", "get", "delete", "a b", "0", "größe", '"', "'", "*/", "//", "\\", "\\u0022", "`${x}`", "$readText", "\n", "\u2028"]
 SPECIAL = ["then", "then_", "constructor", "toString"]
 # The name of each class that generated code mentions, in two spellings that give the same identifier.
-RUNTIME = Path(__file__).parents[4] / "bindings/src/typescript/runtime.ts"
+RUNTIME = Path(__file__).parents[4] / "codegen/src/typescript/runtime.ts"
 WORDS = sorted({*re.findall(r"\b[A-Z]\w+", RUNTIME.read_text()), "Promise", "Partial", "ReadonlyMap", "Float64Array", "Hostile"})
 CLASSES = [*WORDS, *map(str.lower, WORDS), "LaterHostile", *TEXTS]
 

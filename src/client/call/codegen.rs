@@ -1,7 +1,7 @@
 //! Turns the `types` of a reply to `list` into source code.
 
 use bytes::Bytes;
-use zhit_bindings::{Description, Language, Options};
+use zhit_codegen::{Description, Language, Options};
 
 use super::chunks::Chunks;
 use super::reader::Message;
@@ -9,14 +9,14 @@ use super::values::Decoder;
 
 /// The source code that `--methods` writes instead of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bindings {
+pub struct Codegen {
     /// The value of `--format`.
     pub language: Language,
     /// The names in the code, which must have passed their check.
     pub options: Options,
 }
 
-impl Bindings {
+impl Codegen {
     /// An error is a whole message for the user.
     pub(super) fn write(&self, message: &Message) -> Result<Bytes, String> {
         let types = message.line.root().get("types").ok_or(
@@ -34,8 +34,8 @@ impl Bindings {
         let types = serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))?;
         let description = Description::parse(&types)?;
         Ok(Bytes::from(match self.language {
-            Language::Java => zhit_bindings::java(&description, &self.options),
-            Language::TypeScript => zhit_bindings::typescript(&description, &self.options),
+            Language::Java => zhit_codegen::java(&description, &self.options),
+            Language::TypeScript => zhit_codegen::typescript(&description, &self.options),
         }))
     }
 }
