@@ -297,7 +297,7 @@ pub fn without_secrets(text: &str) -> String {
 /// Whether a word looks like a fragment of a secret key without its prefix. A public key's prefix is part of the same
 /// word.
 fn is_key_data(word: &str) -> bool {
-    let data = word.strip_prefix('1').unwrap_or(word);
+    let data = word.trim_prefix('1');
     // Every word of every log line comes here, and the length alone rules out nearly all of them.
     if !(KEY_PART_CHARS_MIN..=KEY_CHARS).contains(&data.len()) {
         return false;

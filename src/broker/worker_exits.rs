@@ -128,6 +128,7 @@ impl AsFd for WorkerExits {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::process::{Child, Command, Stdio};
 
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -155,7 +156,7 @@ mod tests {
         let member = worker.member();
         let mut exits = WorkerExits::new().unwrap();
         worker.file().move_to_another_container();
-        assert!(matches!(exits.add(&dir, member, 1, 0), Life::Unknown(_)));
+        assert_matches!(exits.add(&dir, member, 1, 0), Life::Unknown(_));
         assert!(exits.has(member) && exits.check_locks(&dir).is_empty());
         // Another worker with the same number does not count.
         drop(worker);

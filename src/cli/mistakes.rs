@@ -71,7 +71,7 @@ pub(super) fn without_keys(error: clap::Error) -> clap::Error {
     if safe == text {
         return error;
     }
-    clap::Error::raw(error.kind(), safe.strip_prefix("error: ").unwrap_or(&safe))
+    clap::Error::raw(error.kind(), safe.trim_prefix("error: "))
 }
 
 /// An error that clap prints without its usage advice.

@@ -3,6 +3,7 @@
 mod flags;
 mod services;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
@@ -178,8 +179,8 @@ fn defaults_match_the_protocol() {
     assert_eq!((hit.wait, hit.ttl, hit.timeout), (None, limits::TTL, None));
     assert_eq!(worker("zhit worker").reloadable.grace, limits::GRACE);
     let read = |line| read(line).expect(line);
-    assert!(matches!(read("zhit broker"), Command::Broker(options) if options.grace == limits::GRACE));
-    assert!(matches!(read("zhit ping"), Command::Inspect(_, options) if options.wait == limits::WAIT));
+    assert_matches!(read("zhit broker"), Command::Broker(options) if options.grace == limits::GRACE);
+    assert_matches!(read("zhit ping"), Command::Inspect(_, options) if options.wait == limits::WAIT);
     assert_eq!(
         worker("zhit worker").reloadable.handler,
         Handler::Builtin(Builtin::Hello)
@@ -579,6 +580,6 @@ fn options_with_long_dashes_are_errors() {
         "zhit client 10–20",
         "zhit client –",
     ] {
-        assert!(matches!(client(line).input, Input::Arguments(_)), "{line}");
+        assert_matches!(client(line).input, Input::Arguments(_), "{line}");
     }
 }

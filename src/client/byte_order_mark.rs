@@ -43,7 +43,7 @@ impl MarkFilter {
         if !block.is_empty() && (may_become(UTF_8) || UTF_16.into_iter().any(may_become)) {
             return Ok(Bytes::new());
         }
-        let rest = Bytes::copy_from_slice(start.strip_prefix(UTF_8).unwrap_or(start));
+        let rest = Bytes::copy_from_slice(start.trim_prefix(UTF_8));
         *self = Self::Passing;
         Ok(rest)
     }

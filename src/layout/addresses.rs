@@ -109,7 +109,7 @@ impl Kind for SrvName {
                 quoted(name)
             ));
         }
-        let mut parts = text.strip_suffix('.').unwrap_or(text).split('.');
+        let mut parts = text.trim_suffix('.').split('.');
         let is_part = |part: &str| part.len() <= DNS_PART_BYTES_MAX && is_name(part) && text.len() <= DNS_BYTES_MAX;
         if parts.all(is_part) {
             return Ok(text.to_owned());
@@ -158,7 +158,7 @@ impl Kind for ServerAddress {
             )
         };
         if let Some(path) = text.strip_prefix("unix:") {
-            let path = path.strip_prefix("//").unwrap_or(path);
+            let path = path.trim_prefix("//");
             return Err(format!("write only the path of the socket: {}", quoted(path)));
         }
         let plain = without_scheme(text)?;

@@ -170,7 +170,7 @@ pub(super) fn refuse_limits(settings: &Settings) -> Result<(), String> {
 
 /// Whether a request has more than one line. A final newline does not begin another.
 pub fn has_several_lines(request: &[u8]) -> bool {
-    let lines = request.strip_suffix(b"\n").unwrap_or(request);
+    let lines = request.trim_suffix(b"\n");
     lines.contains(&b'\n')
 }
 

@@ -248,7 +248,7 @@ impl Kind for Mode {
 
     fn parse(text: &str) -> Result<u32, String> {
         // YAML 1.2 writes octal numbers like this.
-        let mode = u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8);
+        let mode = u32::from_str_radix(text.trim_prefix("0o"), 8);
         mode.ok().filter(|mode| *mode <= 0o777).ok_or_else(|| {
             format!(
                 "invalid mode {}: write 600 for yourself, 660 for a group or 666 for all users",

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -64,10 +65,7 @@ fn the_examples_are_read() {
         (render.slots, render.grace),
         (Some(PoolSize::Fixed(4)), Some(Duration::from_secs(30)))
     );
-    assert!(matches!(
-        &desk.pools["sessions"].handler,
-        Handler::Coprocess { warm: 1, .. }
-    ));
+    assert_matches!(&desk.pools["sessions"].handler, Handler::Coprocess { warm: 1, .. });
     let Handler::Server(pages) = &desk.pools["pages"].handler else {
         panic!("a server");
     };
@@ -75,7 +73,7 @@ fn the_examples_are_read() {
     let Handler::Server(sql) = &desk.pools["sql"].handler else {
         panic!("a server");
     };
-    assert!(matches!(&sql.source, ServerSource::Connected(ServerAddress::Path(_))));
+    assert_matches!(&sql.source, ServerSource::Connected(ServerAddress::Path(_)));
     assert_eq!(sql.framing, SocketFraming::Raw);
     assert_eq!(read("demo").hosts.len(), 3);
     let farm = read("farm");

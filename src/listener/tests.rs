@@ -1,5 +1,6 @@
 //! Tests a listener against a thread that plays the broker and its slots.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -245,5 +246,5 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
     assert_eq!([handover.label, handover.origin], ["web2", "web1 at 10.0.0.5"]);
     let (mut session, mut outbox) = (Session::open(now, HitKey::from_bytes([7; 16]), *config), Vec::new());
     session.on_tick(now, &mut outbox);
-    assert!(matches!(&outbox[..], [(_, Message::Open(open))] if open.origin == "web1 at 10.0.0.5"));
+    assert_matches!(&outbox[..], [(_, Message::Open(open))] if open.origin == "web1 at 10.0.0.5");
 }

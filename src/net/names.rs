@@ -179,7 +179,7 @@ impl<T: Clone> LookupState<T> {
 fn resolve(name: &str) -> Result<Vec<SocketAddr>, String> {
     let found = name.to_socket_addrs().map_err(|error| {
         let text = error.to_string();
-        text.strip_prefix(PREFIX).unwrap_or(&text).to_owned()
+        text.trim_prefix(PREFIX).to_owned()
     })?;
     Ok(found.collect())
 }

@@ -1,5 +1,6 @@
 //! Tests of sockets, polls and wakers, in temporary directories.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
@@ -94,7 +95,7 @@ pub(super) fn silent_host() -> (TcpListener, [OwnedFd; 4]) {
         let caller = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::NONBLOCK, None);
         let caller = caller.unwrap();
         let begun = rustix::net::connect(&caller, &silent.local_addr().unwrap());
-        assert!(matches!(begun, Ok(()) | Err(Errno::INPROGRESS)), "{begun:?}");
+        assert_matches!(begun, Ok(()) | Err(Errno::INPROGRESS));
         caller
     });
     (silent, waiting)
@@ -263,28 +264,25 @@ fn invalid_socket_paths_are_refused_with_a_reason() {
 
     let file = dir.path().join("file");
     fs::write(&file, "precious").unwrap();
-    assert!(matches!(router.bind(&file), Err(NetError::NotASocket(_))));
+    assert_matches!(router.bind(&file), Err(NetError::NotASocket(_)));
     assert_eq!(fs::read_to_string(&file).unwrap(), "precious");
-    assert!(matches!(router.bind(&file.join("below")), Err(NetError::Listen(..))));
-    assert!(matches!(
-        router.bind(&dir.path().join("none/x")),
-        Err(NetError::Listen(..))
-    ));
-    assert!(matches!(router.bind("relative".as_ref()), Err(NetError::BadPath(_))));
+    assert_matches!(router.bind(&file.join("below")), Err(NetError::Listen(..)));
+    assert_matches!(router.bind(&dir.path().join("none/x")), Err(NetError::Listen(..)));
+    assert_matches!(router.bind("relative".as_ref()), Err(NetError::BadPath(_)));
 
     let long = dir.path().join("x".repeat(107));
     let error = router.bind(&long).unwrap_err().to_string();
     assert!(error.contains("set ZHIT_RUNTIME_DIR"), "{error}");
-    assert!(matches!(
+    assert_matches!(
         Dealer::new(&context).unwrap().connect(&long),
         Err(NetError::PathTooLong(_))
-    ));
+    );
 
     let closed = dir.path().join("closed");
     fs::create_dir(&closed).unwrap();
     fs::set_permissions(&closed, fs::Permissions::from_mode(0o500)).unwrap();
     if !rustix::process::geteuid().is_root() {
-        assert!(matches!(router.bind(&closed.join("x")), Err(NetError::Listen(..))));
+        assert_matches!(router.bind(&closed.join("x")), Err(NetError::Listen(..)));
     }
 }
 
@@ -413,7 +411,7 @@ fn a_connection_needs_keys_that_both_sides_know() {
     // If the process lacks the host's key, it must not listen at all. Otherwise any host could connect.
     for context in [&Context::new().unwrap(), &client] {
         let bound = Router::new(context).unwrap().bind_to(address, &[server_key], LIMIT);
-        assert!(matches!(bound, Err(NetError::KeyNotHere)), "{bound:?}");
+        assert_matches!(bound, Err(NetError::KeyNotHere));
     }
     router.bind_to(address, &[other, server_key], LIMIT).unwrap();
     let admit = |key: Option<PublicKey>| server.admit_only(key.into_iter().collect());

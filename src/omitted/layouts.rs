@@ -265,6 +265,8 @@ fn take_usual<K: Ord + Copy>(groups: &mut BTreeMap<K, Vec<&Change>>) -> Option<(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Each layout is a word with one letter for each guest, whose key is that letter. A capital is the same
@@ -389,9 +391,6 @@ mod tests {
         let (old_keys, notes) = compare(&[("one", "ab1", "a1"), ("old", "ab2", "ab2")]);
         assert_eq!(old_keys.certain, [""; 0]);
         assert_eq!(old_keys.possible, ["old"]);
-        assert!(
-            matches!(&notes[..], [note] if note.contains("on old did not list its keys")),
-            "{notes:?}"
-        );
+        assert_matches!(&notes[..], [note] if note.contains("on old did not list its keys"));
     }
 }

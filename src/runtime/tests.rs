@@ -1,5 +1,6 @@
 //! Tests of the runtime directory, roles and workers.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -54,12 +55,14 @@ fn the_default_directory_is_in_tmp() {
 #[test]
 fn names_that_would_leave_the_directory_are_invalid() {
     for bad in ["", "..", "a/b"] {
-        assert!(
-            matches!(RuntimePath::new(None, bad, "h"), Err(RuntimeError::Name("cluster", _))),
+        assert_matches!(
+            RuntimePath::new(None, bad, "h"),
+            Err(RuntimeError::Name("cluster", _)),
             "{bad}"
         );
-        assert!(
-            matches!(RuntimePath::new(None, "c", bad), Err(RuntimeError::Name("host", _))),
+        assert_matches!(
+            RuntimePath::new(None, "c", bad),
+            Err(RuntimeError::Name("host", _)),
             "{bad}"
         );
     }
@@ -73,19 +76,13 @@ fn symbolic_links_are_refused_at_every_level() {
     symlink("real", &link).unwrap();
     let slash = base.path().join("link/");
     for spelling in [&link, &slash] {
-        assert!(matches!(RuntimeDir::open(&place(spelling)), Err(RuntimeError::Link(path)) if path == link));
+        assert_matches!(RuntimeDir::open(&place(spelling)), Err(RuntimeError::Link(path)) if path == link);
     }
     symlink("real", base.path().join("c")).unwrap();
-    assert!(matches!(
-        RuntimeDir::open(&place(base.path())),
-        Err(RuntimeError::Link(_))
-    ));
+    assert_matches!(RuntimeDir::open(&place(base.path())), Err(RuntimeError::Link(_)));
     fs::remove_file(base.path().join("c")).unwrap();
     symlink("nowhere", base.path().join("c")).unwrap();
-    assert!(matches!(
-        RuntimeDir::open(&place(base.path())),
-        Err(RuntimeError::Link(_))
-    ));
+    assert_matches!(RuntimeDir::open(&place(base.path())), Err(RuntimeError::Link(_)));
 }
 
 #[test]

@@ -426,6 +426,7 @@ fn own_name() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::os::unix::fs::MetadataExt as _;
     use std::os::unix::net::UnixListener;
 
@@ -476,12 +477,12 @@ mod tests {
         let path = dir.path().join("socket");
         drop(UnixListener::bind(&path).unwrap());
         let first = listen(&path, None).unwrap();
-        assert!(matches!(listen(&path, None), Err(ListenError::Taken(_))));
+        assert_matches!(listen(&path, None), Err(ListenError::Taken(_)));
         UnixStream::connect(&path).unwrap();
         assert!(first.accept().unwrap().is_some());
         drop(first);
         fs::write(&path, "a file").unwrap();
-        assert!(matches!(listen(&path, None), Err(ListenError::NotASocket(_))));
+        assert_matches!(listen(&path, None), Err(ListenError::NotASocket(_)));
         assert_eq!(fs::read_to_string(&path).unwrap(), "a file");
     }
 

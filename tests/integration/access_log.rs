@@ -1,5 +1,6 @@
 //! What a worker reports about its requests: the totals, and one line per request in the access log.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::net::UnixListener;
@@ -92,10 +93,10 @@ fn each_request_counts_once_on_either_route() {
     for _ in 0..100 {
         assert_eq!(text(client.ask(b"12345")), "5 bytes");
     }
-    assert!(matches!(client.ask(b"f"), Reply::Failed(..)));
+    assert_matches!(client.ask(b"f"), Reply::Failed(..));
     client.write_raw(b"E\0\0\0\x012E\0\0\0\x012");
     assert_eq!([client.reply(), client.reply()].map(text), ["1 bytes", "1 bytes"]);
-    assert!(matches!(client.ask(b"f"), Reply::Failed(..)));
+    assert_matches!(client.ask(b"f"), Reply::Failed(..));
     drop(client);
     let work = work_after(&site.host, 1);
     assert_eq!((work.requests, work.failed), (104, 2));
@@ -155,7 +156,7 @@ fn the_access_log_includes_requests_that_bypass_the_worker() {
     let (host, log) = with_log(&["--server", "--", server()]);
     let site = SocketHost::of(host, &[]);
     let mut client = site.connect();
-    assert!(matches!(client.ask(b"f"), Reply::Failed(..)));
+    assert_matches!(client.ask(b"f"), Reply::Failed(..));
     let first = &lines(&log, |lines| lines.len() == 1)[0];
     assert_eq!(
         (&first["seq"], &first["status"], &first["bytes_in"]),

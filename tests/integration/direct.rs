@@ -1,6 +1,7 @@
 //! The direct route from a client to its slot, which bypasses the broker. If it fails, the client falls back to the
 //! broker and resumes at the same byte.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -549,7 +550,7 @@ fn a_slot_ignores_messages_without_its_key_and_attach_number() {
             ..first
         }),
     );
-    assert!(matches!(receive(&mut direct), Message::Opened(opened) if opened.attempt == attempt));
+    assert_matches!(receive(&mut direct), Message::Opened(opened) if opened.attempt == attempt);
     send(&mut direct, &keep_alive(key, 1));
     let Message::Working(working) = receive(&mut direct) else {
         panic!("the answer to KEEPALIVE is WORKING")
@@ -573,7 +574,7 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
     let mut client = connect(&context, &host.runtime_dir().join("broker.sock"));
     let key = HitKey::from_bytes([1; 16]);
     send(&mut client, &open(key));
-    assert!(matches!(receive(&mut client), Message::Opened(_)));
+    assert_matches!(receive(&mut client), Message::Opened(_));
     let with_command = |message: Message, command: u8| {
         let Encoded { header, body } = message.encode();
         let mut header = header.to_vec();
@@ -599,12 +600,13 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
         assert_eq!(client.send(frames).expect("a socket"), Sent::Done);
     }
     send(&mut client, &ping());
-    assert!(
-        matches!(receive(&mut client), Message::Pong(_)),
+    assert_matches!(
+        receive(&mut client),
+        Message::Pong(_),
         "the first answer belongs to the ping"
     );
     send(&mut client, &request(key, 1));
-    assert!(matches!(receive(&mut client), Message::Data(_)));
+    assert_matches!(receive(&mut client), Message::Data(_));
     for command in ["0x4f", "0xff", "0x4e"] {
         host.broker().wait_for_stderr(&format!("unknown command {command}"));
     }
@@ -622,7 +624,7 @@ fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
     let mut client = connect(&context, &host.runtime_dir().join("broker.sock"));
     let key = HitKey::from_bytes([1; 16]);
     send(&mut client, &open(key));
-    assert!(matches!(receive(&mut client), Message::Opened(_)));
+    assert_matches!(receive(&mut client), Message::Opened(_));
     let mut broken = request(key, 1).encode();
     broken.header = [&broken.header[..], b"more"].concat().into();
     for _ in 0..FLOOD {
@@ -632,7 +634,7 @@ fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
     }
     // The slot handles messages in order, so its answer proves that it has read the whole flood.
     send(&mut client, &request(key, 1));
-    assert!(matches!(receive(&mut client), Message::Data(_)));
+    assert_matches!(receive(&mut client), Message::Data(_));
     host.worker().wait_for_stderr("similar log lines");
     let log = host.take_worker().end_by(Signal::TERM).code(0).stderr;
     let written = log.matches("dropped invalid data").count();

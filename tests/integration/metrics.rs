@@ -1,5 +1,6 @@
 //! `zhit metrics` and `zhit ping --format prometheus`, as used by Prometheus and load balancers.
 
+use std::assert_matches;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
@@ -193,7 +194,7 @@ fn each_client_without_a_slot_counts_once() {
     let mut served = wait();
     holder.ask(b"t");
     drop(holder);
-    assert!(matches!(served.reply(), Reply::Answer(_)));
+    assert_matches!(served.reply(), Reply::Answer(_));
     drop(served);
     wait_for_metrics(
         host,

@@ -2,6 +2,7 @@
 
 mod programs;
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -369,7 +370,7 @@ fn waiting_callers_leave_the_worker_enough_files_to_replace_its_server() {
     for caller in &mut waiting {
         caller.send(b"N");
     }
-    assert!(matches!(first.ask(b"x"), Reply::Over(_)));
+    assert_matches!(first.ask(b"x"), Reply::Over(_));
     std::thread::scope(|scope| {
         for mut caller in waiting {
             scope.spawn(move || text(caller.reply()));
@@ -407,7 +408,7 @@ fn a_service_keeps_crash_reports_in_its_state_directory() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let mut serve = command(&host, "a", &[]).env("STATE_DIRECTORY", host.room()).start();
-    assert!(matches!(
+    assert_matches!(
         eventually("the socket", || host
             .room()
             .join("a/app.sock")
@@ -415,7 +416,7 @@ fn a_service_keeps_crash_reports_in_its_state_directory() {
             .then(|| connect(&host, "a")))
         .ask(b"x"),
         Reply::Over(_)
-    ));
+    );
     serve.wait_for_stderr(&format!("see the report {}/crashes/", host.room().display()));
     serve.end_by(Signal::TERM).code(0);
     host.stop();
@@ -450,10 +451,7 @@ fn another_listener_offers_a_private_pool_only_if_its_flag_names_it() {
         reply
     };
     let refusal = ask("shared.sock", &[]);
-    assert!(
-        matches!(&refusal, Reply::Over(over) if over.code == 7 && over.text.contains("it is private")),
-        "{refusal:?}"
-    );
+    assert_matches!(&refusal, Reply::Over(over) if over.code == 7 && over.text.contains("it is private"));
     assert_eq!(text(ask("named.sock", &["--pool", &pool])), "x");
     serve.end_by(Signal::TERM).code(0);
     host.stop();

@@ -1,5 +1,6 @@
 //! Runtime directories that belong to another user, including `/run/zhit`, which the machine's services use.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 
@@ -34,7 +35,7 @@ fn the_directory_of_a_cluster_is_refused_if_another_user_owns_it() {
     RuntimeDir::open(&place).expect("a runtime directory");
     chown(base.path().join("c"), Some(OTHER), None).expect("a new owner");
     let error = RuntimeDir::open(&place).expect_err("it belongs to another user");
-    assert!(matches!(error, RuntimeError::NotOurs(_, OTHER)), "{error}");
+    assert_matches!(error, RuntimeError::NotOurs(_, OTHER), "{error}");
 }
 
 fn root_may_run_clients_but_not_workers_in_the_directory_of_another_user() {

@@ -1,6 +1,7 @@
 //! Runs zhit as if on an old kernel, or in a container whose seccomp profile predates newer system calls, by blocking
 //! those calls with a filter. Also covers valgrind, and the kernel's clocks and scheduling policies.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -103,7 +104,7 @@ fn move_a_caller_at_shutdown() {
     site.host.take_worker().end_by(Signal::TERM).code(0);
     site.host.start_worker(&worker);
     let reply = client.ask(b"t");
-    assert!(matches!(reply, Reply::Answer(_)), "{reply:?}");
+    assert_matches!(reply, Reply::Answer(_));
     drop(client);
     site.stop();
 }

@@ -1,5 +1,6 @@
 //! TLS clients with certificates. `openssl` creates the certificates and also acts as the client.
 
+use std::assert_matches;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -134,10 +135,7 @@ fn a_certificate_decides_what_a_client_may_use() {
     let mut impatient = Encrypted::connect(&host, &address, "web1");
     impatient.client.choose("wait=100ms");
     let over = impatient.client.ask(b"x");
-    assert!(
-        matches!(&over, Reply::Over(over) if over.code == 5 && over.text.contains("hits")),
-        "{over:?}"
-    );
+    assert_matches!(&over, Reply::Over(over) if over.code == 5 && over.text.contains("hits"));
     let waiting = [(); 3].map(|()| {
         let mut one = Encrypted::connect(&host, &address, "web1");
         one.client.send(b"x");
@@ -227,7 +225,7 @@ fn a_reload_with_a_missing_layout_admits_no_new_certificates() {
     fs::remove_file(&layout).expect("a layout");
     assert!(outcome().contains("refused: its file is missing"));
     let reply = ask(&host, &address, "former");
-    assert!(matches!(&reply, Reply::Over(over) if over.code == 7), "{reply:?}");
+    assert_matches!(&reply, Reply::Over(over) if over.code == 7);
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }
@@ -319,7 +317,7 @@ fn an_idle_listener_uses_changed_certificates_for_its_next_caller() {
     let (listener, address) = listener(&host, &[]);
     fs::rename(host.room().join("other-ca.pem"), host.room().join("ca.pem")).expect("cannot replace the CA");
     let reply = ask(&host, &address, "web");
-    assert!(matches!(reply, Reply::Over(over) if over.text.contains("another CA")));
+    assert_matches!(reply, Reply::Over(over) if over.text.contains("another CA"));
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }

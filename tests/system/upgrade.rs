@@ -1,6 +1,7 @@
 //! Rolling upgrades: processes of this release and of the previous one (`tests/commit-of-previous-release`) work
 //! together.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -378,7 +379,7 @@ fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(o
             reload(&cluster.hosts[operator]).code(0);
         }
         assert_eq!(open.client.reply(), Reply::End);
-        assert!(matches!(tls::ask(host, &address, "web"), Reply::Over(over) if over.code == 7));
+        assert_matches!(tls::ask(host, &address, "web"), Reply::Over(over) if over.code == 7);
         cluster.hosts[0].wait_for_slots(SLOTS);
         listener.end_by(Signal::TERM).code(0);
     }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::VecDeque;
 
 use super::*;
@@ -338,7 +339,7 @@ fn a_request_that_never_ran_moves_unless_it_is_cancelled() {
     };
     assert_eq!(bench.turn(0), None);
     bench.dialogue.cancel_now(at(0), &mut bench.line);
-    assert!(matches!(bench.turn(0), Some((None, NextHandler::NotBegun(_)))));
+    assert_matches!(bench.turn(0), Some((None, NextHandler::NotBegun(_))));
     assert_eq!(bench.line.events, []);
 }
 
@@ -365,7 +366,7 @@ fn after_a_crash_the_recording_gets_the_rest_of_the_request() {
     bench.feed(false);
     bench.line.is_closed = true;
     assert_eq!([bench.turn(0), bench.turn(9)], [None, None]);
-    assert!(matches!(bench.turn(10), Some((None, NextHandler::Nothing(_)))));
+    assert_matches!(bench.turn(10), Some((None, NextHandler::Nothing(_))));
 }
 
 #[test]
@@ -433,6 +434,6 @@ fn a_caller_that_has_left_its_loan_is_no_fault_of_the_server() {
     bench.begin(0, "", None);
     assert!(bench.dialogue.requests_sent() == 3 && !bench.dialogue.is_mid_request());
     bench.line.is_closed = true;
-    assert!(matches!(bench.turn(0), Some((None, NextHandler::Nothing(_)))));
+    assert_matches!(bench.turn(0), Some((None, NextHandler::Nothing(_))));
     assert_eq!(bench.line.events, []);
 }

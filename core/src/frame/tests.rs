@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 /// Decodes bytes that arrive in pieces of this size, joining the pieces of each body.
@@ -118,7 +120,7 @@ fn a_long_text_is_cut_between_characters() {
     let Ok(frames) = decode(&frame, frame.len()) else {
         panic!("a frame");
     };
-    assert!(matches!(&frames[..], [Frame::Failed { code: 1, text }] if text.ends_with('ü')));
+    assert_matches!(&frames[..], [Frame::Failed { code: 1, text }] if text.ends_with('ü'));
 }
 
 #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::mem::take;
 
 use bytes::Bytes;
@@ -449,10 +450,7 @@ fn a_held_caller_joins_the_queue_with_its_first_open() {
     );
     session.on_backlog();
     session.flush(Moment::ZERO, &mut out);
-    assert!(
-        matches!(&out[..], [(_, Message::Open(open))] if open.queue && open.was_queued),
-        "{out:?}"
-    );
+    assert_matches!(&out[..], [(_, Message::Open(open))] if open.queue && open.was_queued);
 }
 
 #[test]
@@ -466,7 +464,7 @@ fn a_caller_asks_the_broker_even_if_its_listener_is_late() {
     let (late, mut out) = (Moment::ZERO + 2 * wait, Outbox::new());
     session.on_backlog();
     session.on_tick(late, &mut out);
-    assert!(matches!(&out[..], [(_, Message::Open(_))]), "{out:?}");
+    assert_matches!(&out[..], [(_, Message::Open(_))]);
     assert_eq!(session.outcome(), None);
     assert!(session.next_deadline().is_some_and(|at| at <= late), "its wait is over");
 }
@@ -529,7 +527,7 @@ fn an_attaching_client_never_withdraws() {
         bench.receive(bench.occupied(1));
         bench.pass(INTERVAL);
     }
-    assert!(matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_))));
+    assert_matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_)));
     assert!(!bench.sent().contains(&"WITHDRAW".to_owned()));
 }
 
@@ -607,7 +605,7 @@ fn without_wait_a_client_queues_as_long_as_the_pool_has_slots() {
 fn without_wait_a_client_gives_up_soon_if_there_is_no_worker() {
     let mut bench = without_wait();
     for _ in 0..WAIT.as_secs() {
-        assert!(matches!(bench.phase().as_str(), "Opening" | "Waiting"));
+        assert_matches!(bench.phase().as_str(), "Opening" | "Waiting");
         bench.receive(queued_for(bench.hit.numbers.attempt().0, 0));
         bench.pass(INTERVAL);
     }
@@ -676,11 +674,9 @@ fn a_client_that_gives_up_ends_the_hit_that_it_has_opened() {
     let leave = Leave::Detach;
     let mut bench = Bench::new(|now| Session::open(now, key(), Config { leave, ..config() }));
     bench.hit.abandon(&mut bench.out);
-    assert!(
-        matches!(bench.out.last(), Some((_, Message::Close(close))) if close.reason == CloseReason::Abandoned),
+    assert_matches!(bench.out.last(), Some((_, Message::Close(close))) if close.reason == CloseReason::Abandoned,
         "{:?}",
-        bench.out
-    );
+        bench.out);
 }
 
 #[test]
@@ -856,7 +852,7 @@ fn a_client_of_a_server_that_speaks_first_does_not_start_over_once_it_may_have_s
         assert_eq!(bench.hit.ledger().maybe, 0);
         bench.receive(Message::Opened(bench.opened()));
         bench.receive(died(1, started));
-        assert!(matches!(bench.hit.outcome(), Some(Outcome::Lost(_))));
+        assert_matches!(bench.hit.outcome(), Some(Outcome::Lost(_)));
         assert_eq!(bench.hit.ledger().maybe, 1);
     }
 }
@@ -866,8 +862,8 @@ fn a_client_of_a_server_that_speaks_first_does_not_start_over_once_it_may_have_s
 fn a_client_closes_its_hit_if_no_broker_confirms_its_withdraw() {
     let mut bench = silent();
     bench.pass(WAIT + INTERVAL * 7);
-    assert!(matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_))));
-    assert!(matches!(bench.out.pop(), Some((_, Message::Close(_)))));
+    assert_matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_)));
+    assert_matches!(bench.out.pop(), Some((_, Message::Close(_))));
 }
 
 /// The slot still waits for its server.

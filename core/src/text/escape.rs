@@ -94,6 +94,8 @@ fn unfinished(bytes: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn on_terminal(pieces: &[&[u8]]) -> String {
@@ -131,7 +133,7 @@ mod tests {
     fn printable_text_does_not_change() {
         let text = "Grüße, 世界 🙂\n";
         assert_eq!(on_terminal(&[text.as_bytes()]), text);
-        assert!(matches!(Escaper::new(true).feed(b"plain\n"), Cow::Borrowed(_)));
+        assert_matches!(Escaper::new(true).feed(b"plain\n"), Cow::Borrowed(_));
     }
 
     #[test]
@@ -154,6 +156,6 @@ mod tests {
     #[test]
     fn newlines_are_escaped_in_texts_of_one_line() {
         assert_eq!(one_line("a\nb\tc\x1b"), "a\\nb\\tc\\x1b");
-        assert!(matches!(one_line("w1"), Cow::Borrowed("w1")));
+        assert_matches!(one_line("w1"), Cow::Borrowed("w1"));
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of `zhit serve`, `zhit listen` and `zhit worker` with the keys of a pool.
 
+use std::assert_matches;
 use std::path::Path;
 
 use zhit_core::protocol::SocketFraming;
@@ -226,10 +227,7 @@ fn an_end_flag_or_a_framing_for_pipes_makes_cmd_a_program() {
         "--framing u32",
     ] {
         let ServeOptions { worker, listen, .. } = serve(&format!("--listen s --slots 3 {flags} -- app"));
-        assert!(
-            matches!(worker.reloadable.handler, Handler::Coprocess { .. }),
-            "{flags}"
-        );
+        assert_matches!(worker.reloadable.handler, Handler::Coprocess { .. }, "{flags}");
         assert_eq!(
             (worker.fixed.slots, listen.framing),
             (3, SocketFraming::Zhit),

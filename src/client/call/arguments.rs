@@ -195,7 +195,7 @@ fn dict(fields: Vec<(Bytes, Json)>) -> Json {
 /// Quotes an argument for an error. One that names a file is not shortened, because the name is at its end.
 fn shown(word: &str) -> String {
     let before_path = word.split_once('@').map(|(start, _)| start);
-    let names_file = before_path.is_some_and(|start| !start.strip_suffix(":=").unwrap_or(start).contains('='));
+    let names_file = before_path.is_some_and(|start| !start.trim_suffix(":=").contains('='));
     if names_file && word.len() <= PATH_BYTES_MAX {
         format!("{:?}", without_secrets(word))
     } else {

@@ -85,7 +85,7 @@ fn take_message(reply: &mut &[u8]) -> Option<Message> {
     let buffers = reply.split_off(..reader.missing_buffer_bytes())?;
     feed(&mut reader, Bytes::copy_from_slice(buffers))?;
     // The worker ends each server's answer with a newline, if it lacks one.
-    *reply = reply.strip_prefix(b"\n").unwrap_or(reply);
+    *reply = reply.trim_prefix(b"\n");
     reader.finish().ok()
 }
 

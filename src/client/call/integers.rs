@@ -6,7 +6,7 @@ const LIMB_DIGITS: u32 = 8;
 /// Converts an integer with an optional minus sign from base `FROM` to base `TO`, in quadratic time. `None`: it is not
 /// an integer.
 pub(super) fn convert<const FROM: u32, const TO: u32>(number: &[u8]) -> Option<String> {
-    let digits = number.strip_prefix(b"-").unwrap_or(number);
+    let digits = number.trim_prefix(b"-");
     if digits.is_empty() {
         return None;
     }

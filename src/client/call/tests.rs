@@ -2,6 +2,7 @@ mod files;
 mod large;
 mod listing;
 
+use std::assert_matches;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
         }
         step = conversation.on_end(Moment::ZERO, Status::Ok)?;
     }
-    assert!(matches!(step, Step::Finish(_)), "{step:?}");
+    assert_matches!(step, Step::Finish(_));
     conversation.print(&mut |stream, bytes| {
         let text = match stream {
             Stream::Stdout => &mut all.stdout,

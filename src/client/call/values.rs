@@ -192,13 +192,13 @@ impl<'a> Decoder<'a> {
 }
 
 fn is_hex(number: &[u8]) -> bool {
-    let digits = number.strip_prefix(b"-").unwrap_or(number);
+    let digits = number.trim_prefix(b"-");
     !digits.is_empty() && digits.iter().all(u8::is_ascii_hexdigit)
 }
 
 fn exceeds_fraction_bits(part: Value<'_>) -> bool {
     let hex = part.get("v").and_then(Value::text).unwrap_or_default();
-    hex.strip_prefix(b"-").unwrap_or(&hex).len() * 4 > FRACTION_BITS
+    hex.trim_prefix(b"-").len() * 4 > FRACTION_BITS
 }
 
 /// The exact length of a `timedelta`.

@@ -162,7 +162,7 @@ impl Allowed {
     /// If a path is not below this directory, or does not exist.
     pub fn names_in_home(&self, dir: &Path) -> Result<Vec<PathBuf>, String> {
         let name_of = |path: &PathBuf| {
-            let parts = path.strip_prefix(dir).unwrap_or(path).components();
+            let parts = path.trim_prefix(dir).components();
             let name: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
             let is_below = name.components().all(|part| matches!(part, Component::Normal(_)));
             let why = if !is_below || name.as_os_str().is_empty() {

@@ -146,6 +146,7 @@ pub fn create(path: &Path, pair: &KeyPair) -> Result<(), KeyFileError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::os::unix::fs::PermissionsExt as _;
 
     use rustix::fs::{CWD, FileType, Mode, mknodat};
@@ -160,7 +161,7 @@ mod tests {
         create(&path, &pair).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
         assert_eq!(read(&path).unwrap(), pair);
-        assert!(matches!(create(&path, &pair), Err(KeyFileError::Exists(_))));
+        assert_matches!(create(&path, &pair), Err(KeyFileError::Exists(_)));
         for (mode, is_refused) in [(0o440, false), (0o640, false), (0o644, true), (0o604, true)] {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(
@@ -177,7 +178,7 @@ mod tests {
         let path = dir.path().join("fifo");
         mknodat(CWD, &path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
         for path in [path.as_path(), dir.path()] {
-            assert!(matches!(read(path), Err(KeyFileError::NoFile(_))), "{path:?}");
+            assert_matches!(read(path), Err(KeyFileError::NoFile(_)));
         }
         let path = dir.path().join("key");
         let whole = KeyPair::generate().unwrap().to_text();
@@ -188,10 +189,8 @@ mod tests {
             fs::write(&path, text).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
             let actual = read(&path).unwrap_err();
-            assert!(
-                matches!(&actual, KeyFileError::Bad(_, found) if *found == error),
-                "{actual}"
-            );
+            assert_matches!(&actual, KeyFileError::Bad(_, found) if *found == error,
+                "{actual}");
         }
     }
 }

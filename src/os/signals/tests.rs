@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::process::Command;
 
 use nix::sys::signal::kill;
@@ -77,7 +78,7 @@ fn signals_reach_the_role_and_its_result_is_returned() {
         send(Signal::SIGINT);
         wait.recv().ok()
     });
-    assert!(matches!(stuck, Err(Unfinished::Signalled(SIGTERM))));
+    assert_matches!(stuck, Err(Unfinished::Signalled(SIGTERM)));
     drop(hold);
 
     assert_eq!(run_role("quiet", Hangup::End, |_| 7).unwrap(), 7);

@@ -1,5 +1,6 @@
 //! Tests that leftovers go, and that nothing of a living process does.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::os::unix::net::{UnixDatagram, UnixListener};
@@ -110,7 +111,7 @@ fn a_free_number_does_not_end_a_worker_whose_directory_is_missing() {
     fs::remove_dir_all(workers::directory_of(&dir, elsewhere)).unwrap();
     let next = Presence::enter(&dir, &worker_info()).unwrap();
     assert_eq!(next.member().worker, elsewhere.worker);
-    assert!(matches!(life_of_worker(&dir, elsewhere), Life::Unknown(_)));
+    assert_matches!(life_of_worker(&dir, elsewhere), Life::Unknown(_));
 }
 
 #[test]

@@ -141,7 +141,7 @@ fn sockets(dir: &RuntimeDir) -> Result<Vec<(WorkerId, PathBuf)>, RuntimeError> {
 fn socket_owner(name: &str) -> Option<WorkerId> {
     let (id, slot) = name.strip_prefix('w')?.split_once('.')?;
     let slot = slot.split_once('.').map_or(slot, |(slot, _)| slot);
-    let slot = slot.strip_prefix('s').unwrap_or(slot);
+    let slot = slot.trim_prefix('s');
     let is_slot = (1..=5).contains(&slot.len()) && slot.bytes().all(|digit| digit.is_ascii_digit());
     is_slot.then_some(WorkerId(id.parse().ok()?))
 }

@@ -1,5 +1,6 @@
 //! Tests of state files. Some writers die after a number of stores.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -112,7 +113,7 @@ fn a_worker_that_dies_between_two_stores_leaves_a_true_record() {
         let done = whole.iter().filter(|whole| **whole <= stores).count();
         let last = state_of(&file).slots[0].last.clone();
         let Some(last) = last else {
-            assert!(matches!(done, 0 | 4 | 7), "none is known after {stores} stores");
+            assert_matches!(done, 0 | 4 | 7, "none is known after {stores} stores");
             continue;
         };
         let number = (1..=3).find(|number| last.key == key(*number)).expect("one of them");

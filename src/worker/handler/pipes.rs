@@ -321,7 +321,7 @@ impl Lines {
 
     fn split(&mut self, bytes: &[u8], take: &mut impl FnMut(&str)) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+            let text = piece.trim_suffix(b"\n");
             let room = CONTROL_LINE_BYTES_MAX - self.line.len();
             self.line.extend_from_slice(&text[..text.len().min(room)]);
             if text.len() < piece.len() {

@@ -126,7 +126,7 @@ impl Scanner {
 
     /// Parses the end marker at the start of `output`. Returns the output after it, and the status.
     fn parse_end<'a>(&self, output: &'a [u8]) -> Result<(&'a [u8], i64), Miss> {
-        let newline = |rest: &'a [u8]| skip(rest.strip_prefix(b"\r").unwrap_or(rest), "\n");
+        let newline = |rest: &'a [u8]| skip(rest.trim_prefix(b"\r"), "\n");
         let rest = skip(output, &self.head)?;
         let Some(tail) = &self.tail else {
             return Ok((newline(rest)?, 0));

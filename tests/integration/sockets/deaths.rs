@@ -1,6 +1,7 @@
 //! A server, worker, broker, listener or client dies. Hits that do not depend on it continue, and the other clients
 //! learn what ran.
 
+use std::assert_matches;
 use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -281,7 +282,7 @@ fn with_silent_caller(worker: &[&str]) -> (SocketHost, Client) {
 fn answer_on_next_worker(mut site: SocketHost, mut client: Client, worker: &[&str]) {
     site.host.start_worker(worker);
     let reply = client.ask(b"t");
-    assert!(matches!(reply, Reply::Answer(_)), "{reply:?}");
+    assert_matches!(reply, Reply::Answer(_));
     drop(client);
     site.stop();
 }

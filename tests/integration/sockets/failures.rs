@@ -1,5 +1,6 @@
 //! The listener logs every caller that got no slot or lost its Hit.
 
+use std::assert_matches;
 use std::path::Path;
 
 use rustix::process::Signal;
@@ -22,12 +23,10 @@ fn the_log_names_clients_without_a_slot_and_lost_ones() {
     let mut first = connect(&site.path(), "label=/first");
     assert!(text(first.ask(b"t")).ends_with("request 1"));
     let mut second = connect(&site.path(), "label=/sec\nond");
-    assert!(
-        matches!(second.ask(b"t"), Reply::Over(over) if over.code == 2),
-        "a label has one line"
-    );
+    assert_matches!(second.ask(b"t"), Reply::Over(over) if over.code == 2,
+        "a label has one line");
     let mut third = connect(&site.path(), &format!("wait={AMPLE}\nlabel=/third\u{7}"));
-    assert!(matches!(third.ask(b"t"), Reply::Over(over) if over.code == 5));
+    assert_matches!(third.ask(b"t"), Reply::Over(over) if over.code == 5);
     site.listener
         .wait_for_stderr("/third\\x07: no slot of pool web became free within --wait");
     site.host.worker().signal(Signal::KILL);
@@ -86,7 +85,7 @@ fn the_log_includes_the_text_of_a_failure_that_bypassed_the_worker() {
     let mut site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     assert!(text(caller.ask(b"n")).contains("0 failed"), "the connection is lent");
-    assert!(matches!(caller.ask(b"f"), Reply::Failed(70000, _)));
+    assert_matches!(caller.ask(b"f"), Reply::Failed(70000, _));
     site.host
         .worker()
         .wait_for_stderr("request 2 has failed: code 70000: as you asked");

@@ -1,5 +1,6 @@
 //! `zhit listen`: its socket and options, and how it handles clients and servers that break the protocol.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
@@ -31,7 +32,7 @@ fn an_invalid_frame_ends_only_its_own_hit_and_gives_a_reason() {
     // A truncated frame ends its Hit, but a frame of an unknown type is ignored.
     let mut half = site.connect();
     half.write_raw(b"E\0\0\0\x09half");
-    assert!(matches!(half.finish_raw()[..], [b'X', ..]));
+    assert_matches!(half.finish_raw()[..], [b'X', ..]);
     let mut strange = site.connect();
     strange.write_raw(b"?\0\0\0\x04what");
     assert!(text(strange.ask(b"t")).ends_with("request 1"));

@@ -1,6 +1,7 @@
 //! `--kill-memory`: a caller that uses too much memory loses its own Hit, but affects no others. `memory.c` describes
 //! the requests.
 
+use std::assert_matches;
 use std::fs;
 
 use rustix::process::Signal;
@@ -66,7 +67,7 @@ fn no_hit_begins_above_max_memory() {
     let site = site_on(Host::new(), &["--processes", "1", "--max-memory", "46MiB"]);
     let pids: Vec<String> = (0..12).map(|_| text(site.connect().ask(b"l"))).collect();
     let most = pids.chunk_by(PartialEq::eq).map(<[_]>::len).max();
-    assert!(matches!(most, Some(2..=3)), "{pids:?}");
+    assert_matches!(most, Some(2..=3));
     site.stop();
 }
 

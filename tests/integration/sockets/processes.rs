@@ -1,5 +1,6 @@
 //! A worker runs several server processes (`--processes`), and replaces those that grow too large (`--max-memory`).
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -101,7 +102,7 @@ fn crash_beside_a_caller(crashes: u32) {
     let mut site = site_with(2, &["--processes", "2"]);
     let (mut other, pid) = caller(&site);
     for _ in 0..crashes {
-        assert!(matches!(site.connect().ask(b"x"), Reply::Over(_)));
+        assert_matches!(site.connect().ask(b"x"), Reply::Over(_));
     }
     assert_eq!(text(other.ask(b"i")), pid);
     drop(other);
@@ -117,7 +118,7 @@ fn only_the_process_that_missed_its_deadline_is_killed() {
     let mut late = site.connect();
     late.choose(&format!("timeout={AMPLE}"));
     let pid = text(late.ask(b"i"));
-    assert!(matches!(late.ask(b"h"), Reply::Failed(124, _)));
+    assert_matches!(late.ask(b"h"), Reply::Failed(124, _));
     assert!(late.over().text.contains("so zhit kills it"));
     wait_for_end(&pid);
     site.host
@@ -135,7 +136,7 @@ fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
     let mut late = site.connect();
     late.choose(&format!("timeout={AMPLE}"));
     let pid = text(late.ask(b"i"));
-    assert!(matches!(late.ask(b"c"), Reply::Failed(124, _)));
+    assert_matches!(late.ask(b"c"), Reply::Failed(124, _));
     assert_eq!(text(late.ask(b"i")), pid);
     drop(late);
     site.stop();
@@ -206,7 +207,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
         let old = caller(&site).1;
         site.host.worker().signal(Signal::HUP);
         eventually("a trial that fails", || {
-            assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));
+            assert_matches!(site.connect().ask(b"f"), Reply::Failed(..));
             let pong = site.host.pong_now()?;
             let is_tried = pong.workers[0].processes.list.get(1)?.hits > 0;
             is_tried.then_some(())
@@ -227,7 +228,7 @@ fn a_new_version_that_only_fails_is_reported_even_without_an_old_server() {
     let mut site = site_running(1, &["--processes", "1", "--max-hits", "1"], &["env", server()]);
     site.host.worker().signal(Signal::HUP);
     eventually("the trouble", || {
-        assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));
+        assert_matches!(site.connect().ask(b"f"), Reply::Failed(..));
         let trouble = site.host.pong_now()?.workers.pop()?.trouble;
         trouble.contains("served none, and no old server is left").then_some(())
     });
@@ -320,7 +321,7 @@ fn one_slow_call_on_a_quiet_site_blocks_no_other_caller() {
     let site = SocketHost::with_short_grace(4, &[], &[]);
     let mut slow = site.connect();
     slow.choose(&format!("timeout={AMPLE}"));
-    assert!(matches!(slow.ask(b"h"), Reply::Failed(124, _)));
+    assert_matches!(slow.ask(b"h"), Reply::Failed(124, _));
     let mut callers = [(); 3].map(|()| site.connect());
     for caller in &mut callers {
         caller.choose("wait=0s");

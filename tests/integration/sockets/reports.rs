@@ -1,5 +1,6 @@
 //! Reports about servers that crash or hang. Tests of their stack traces need gdb, so they are in `tests/system`.
 
+use std::assert_matches;
 use std::fs;
 
 use support::host::{AMPLE, Host, eventually};
@@ -49,8 +50,8 @@ fn a_hung_request_is_named_even_if_the_caller_has_sent_later_ones() {
     let site = SocketHost::of(host, &["--timeout", AMPLE]);
     let mut caller = site.connect();
     assert!(text(caller.ask(b"t")).ends_with("request 1"));
-    assert!(matches!(caller.ask(b"h"), Reply::Failed(124, _)));
-    assert!(matches!(caller.ask(b"t"), Reply::Failed(124, _)));
+    assert_matches!(caller.ask(b"h"), Reply::Failed(124, _));
+    assert_matches!(caller.ask(b"t"), Reply::Failed(124, _));
     let slot = eventually("the hung request", || {
         let ended = site.host.zhit(&["ping", "--format", "json", "alpha/w1/1"]).run();
         Some(ended.text()).filter(|text| text.contains(r#""state":"runs""#))
@@ -85,10 +86,8 @@ fn a_hung_hit_is_named_even_if_its_slot_has_started_the_next() {
     let report = host.runtime_dir().join(format!("crashes/w1-{}.zhit.txt", pid.trim()));
     let report = wait_for_text(&report, "\n\n");
     let hits: Vec<_> = report.lines().filter(|line| line.starts_with("Slot ")).collect();
-    assert!(
-        matches!(hits[..], [hit] if hit.starts_with("Slot w1/1 runs request 1 ") && hit.ends_with(": /hung")),
-        "{report}"
-    );
+    assert_matches!(hits[..], [hit] if hit.starts_with("Slot w1/1 runs request 1 ") && hit.ends_with(": /hung"),
+        "{report}");
     host.stop();
 }
 

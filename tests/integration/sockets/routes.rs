@@ -1,6 +1,7 @@
 //! A caller gets the same results whichever route its requests take (see "The routes of a request" in
 //! src/walkthrough.md).
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use rustix::process::Signal;
@@ -47,7 +48,7 @@ fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
         for request in [1, 3, 5] {
             caller.send(&[b"c".as_slice(), &vec![b'.'; 1_000_000]].concat());
             caller.cancel(request);
-            assert!(matches!(caller.reply(), Reply::Failed(..)));
+            assert_matches!(caller.reply(), Reply::Failed(..));
             assert!(text(caller.ask(b"t")).ends_with(&format!("request {}", request + 1)));
         }
     });
@@ -221,7 +222,7 @@ fn each_request_reports_its_progress_even_if_it_is_unchanged() {
             caller.send(b"p");
             assert_eq!(caller.progress(), (3, 10, "half".to_owned()));
             caller.cancel(request);
-            assert!(matches!(caller.reply(), Reply::Failed(..)));
+            assert_matches!(caller.reply(), Reply::Failed(..));
         }
     });
 }

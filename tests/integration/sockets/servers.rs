@@ -1,5 +1,6 @@
 //! `zhit worker --server` and `--connect`: deadlines, hung servers, replacements and idle connections.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -159,10 +160,7 @@ fn a_worker_can_connect_to_a_running_server() {
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     started.stop();
     let over = site.connect().ask(b"t");
-    assert!(
-        matches!(&over, Reply::Over(over) if over.code == 5 && over.text.contains("cannot connect to the server at")),
-        "{over:?}"
-    );
+    assert_matches!(&over, Reply::Over(over) if over.code == 5 && over.text.contains("cannot connect to the server at"));
     site.stop();
 }
 
@@ -279,7 +277,7 @@ fn a_client_that_has_sent_its_last_request_gets_the_reply() {
 fn a_hung_server_is_detected_under_constant_requests() {
     let mut site = SocketHost::with_short_grace(1, &[], &["--timeout", "100ms"]);
     let mut client = site.connect();
-    assert!(matches!(client.ask(b"h"), Reply::Failed(124, _)));
+    assert_matches!(client.ask(b"h"), Reply::Failed(124, _));
     let ended = (0..100).find_map(|_| match client.ask(b"t") {
         Reply::Over(over) => Some(over),
         _ => None,

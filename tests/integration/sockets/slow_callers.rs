@@ -1,6 +1,7 @@
 //! A server that is waiting for a slow caller does not count as hung. It does if its call still has not returned after
 //! zhit has disconnected that caller.
 
+use std::assert_matches;
 use std::fs;
 
 use rustix::process::Signal;
@@ -64,7 +65,7 @@ fn slow_uploads_fail_alone(route: Route) {
     let site = site(route, &["--slots", "4"]);
     let pid = text(site.connect().ask(b"i"));
     for mut caller in [UPLOAD; 3].map(|bytes| stall(&site, bytes)) {
-        assert!(matches!(caller.reply(), Reply::Over(_) | Reply::End));
+        assert_matches!(caller.reply(), Reply::Over(_) | Reply::End);
     }
     assert_eq!(text(site.connect().ask(b"i")), pid);
     stop_unblamed(site);
@@ -91,7 +92,7 @@ fn slow_uploads_do_not_turn_one_slow_call_into_a_hang() {
     let mut call = site.connect();
     call.send(b"c");
     let uploads = [UPLOAD; 2].map(|bytes| stall(&site, bytes));
-    assert!(matches!(call.reply(), Reply::Failed(124, _)));
+    assert_matches!(call.reply(), Reply::Failed(124, _));
     drop((call, uploads));
     stop_unblamed(site);
 }

@@ -1,5 +1,6 @@
 //! Clients that connect over TCP, and Hits that outlive a connection.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -32,7 +33,7 @@ fn a_tcp_client_has_one_thread_and_bodies_of_any_size() {
     let first = text(client.ask(b"t"));
     assert_eq!(client.ask(b"b3000000"), Reply::Answer(vec![b'.'; 3_000_000]));
     let large = [b"e".to_vec(), vec![7; 3_000_000]].concat();
-    assert!(matches!(client.ask(&large), Reply::Answer(_)));
+    assert_matches!(client.ask(&large), Reply::Answer(_));
     let last = text(client.ask(b"t"));
     let thread = |reply: &str| reply.split_once(" request ").map(|(thread, _)| thread.to_owned());
     assert_eq!(thread(&first), thread(&last));
@@ -119,14 +120,14 @@ fn continue_session_elsewhere() -> Ended {
     }
     drop(client);
     let unknown = options.replacen("hit=alpha", "hit=nowhere", 1);
-    assert!(matches!(begin(&address, &unknown).ask(b"t"), Reply::Over(over) if over.text.contains("nowhere")));
+    assert_matches!(begin(&address, &unknown).ask(b"t"), Reply::Over(over) if over.text.contains("nowhere"));
     // Without `ttl`, the Hit ends with this connection.
     let last = format!("wait=5s\nhit={key}");
     let mut client = begin(&address, &last);
     assert_eq!(text(client.ask(b"t")), thread.replace("request 1", "request 3"));
     drop(client);
     host.wait_for_slots(2);
-    assert!(matches!(begin(&address, &last).ask(b"t"), Reply::Over(over) if over.code == 6));
+    assert_matches!(begin(&address, &last).ask(b"t"), Reply::Over(over) if over.code == 6);
     let ended = second.end_by(Signal::TERM).code(0);
     stop(host, listener);
     ended

@@ -1,6 +1,7 @@
 //! A new server's trial, and a failing worker's decision to step back, depend on how whole Hits end. Even in a broken
 //! release, the first request of a Hit often succeeds.
 
+use std::assert_matches;
 use std::path::Path;
 
 use rustix::process::Signal;
@@ -45,7 +46,7 @@ fn wait_for_end(pid: u32) {
 
 fn crash(caller: &mut Client) {
     let reply = caller.ask(b"x");
-    assert!(matches!(reply, Reply::Over(..)), "{reply:?}");
+    assert_matches!(reply, Reply::Over(..));
 }
 
 #[test(wide("real time"))]
@@ -96,7 +97,7 @@ fn five_hits_that_crash_after_a_success_make_the_worker_step_back_until_a_hit_en
             let (mut idle, mut caller) = (site.connect(), site.connect());
             assert_eq!(pid_of(&mut idle), pid_of(&mut caller));
             crash(&mut caller);
-            assert!(matches!(idle.reply(), Reply::Over(..)));
+            assert_matches!(idle.reply(), Reply::Over(..));
         }
         site.host
             .wait_for("a setback", |pong| pong.workers[0].processes.setback.is_some());

@@ -1,5 +1,6 @@
 //! Under load, individual callers hang, cancel or go idle, and servers are replaced. The other callers must not notice.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -103,7 +104,7 @@ fn trouble_with_one_caller_disturbs_no_other() {
         for request in [b"c", b"h"] {
             let mut late = site.connect();
             late.choose("timeout=200ms");
-            assert!(matches!(late.ask(request), Reply::Failed(124, _)));
+            assert_matches!(late.ask(request), Reply::Failed(124, _));
         }
         site.host.worker().wait_for_stderr("has not ended a Hit");
 

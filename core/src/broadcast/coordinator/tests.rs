@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::broadcast::target::Glob;
 use crate::broadcast::testing;
@@ -234,8 +236,8 @@ fn a_stopped_worker_or_handler_hangs_after_the_patience() {
         let hung = [1, 2].map(|number| bench.verdict(number).is_some());
         assert_eq!(hung, [millis >= 5001, millis >= 5100], "{millis}");
     }
-    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("loop has stopped for 5.")));
-    assert!(matches!(bench.verdict(2), Some(BroadcastVerdict::Hung(why)) if why.contains("stopped")));
+    assert_matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("loop has stopped for 5."));
+    assert_matches!(bench.verdict(2), Some(BroadcastVerdict::Hung(why)) if why.contains("stopped"));
     assert_eq!(bench.verdict(3), None, "a long computation does not count as a hang");
 }
 
@@ -248,10 +250,8 @@ fn a_worker_without_heartbeats_hangs_and_one_without_confirmation_has_failed() {
         bench.receive(millis.into(), condition(2, 100, 0));
         bench.tick(millis.into());
     }
-    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("no heartbeat for 5.")));
-    assert!(
-        matches!(bench.verdict(2), Some(BroadcastVerdict::Failed(Status::Refused, why)) if why.contains("no answer for 5."))
-    );
+    assert_matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("no heartbeat for 5."));
+    assert_matches!(bench.verdict(2), Some(BroadcastVerdict::Failed(Status::Refused, why)) if why.contains("no answer for 5."));
 }
 
 #[test]
@@ -260,9 +260,9 @@ fn dead_workers_and_exited_workers_have_different_results() {
     bench.receive(10, gone(1, Fate::Died));
     bench.receive(10, gone(2, Fate::Left));
     bench.receive(10, gone(3, Fate::Unknown));
-    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Dead(why)) if why.contains("2.1s ago")));
-    assert!(matches!(bench.verdict(2), Some(BroadcastVerdict::Left(_))));
-    assert!(matches!(bench.verdict(3), Some(BroadcastVerdict::Dead(_))));
+    assert_matches!(bench.verdict(1), Some(BroadcastVerdict::Dead(why)) if why.contains("2.1s ago"));
+    assert_matches!(bench.verdict(2), Some(BroadcastVerdict::Left(_)));
+    assert_matches!(bench.verdict(3), Some(BroadcastVerdict::Dead(_)));
     assert_eq!(bench.phase(), Phase::Closed);
 }
 
@@ -383,7 +383,7 @@ fn a_new_broker_does_not_delay_a_verdict() {
         let is_due = millis >= 5200;
         assert_eq!(bench.verdict(1).is_some(), is_due, "{millis}");
     }
-    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_))));
+    assert_matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_)));
 }
 
 /// With many workers, each check covers only some of them.
@@ -446,7 +446,7 @@ fn a_cancellation_is_also_sent_and_repeated_to_a_hung_worker() {
     );
     bench.receive(10, answer(3, Status::Ok));
     bench.pass(100, 6000, &condition(1, 9000, 9000));
-    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_))));
+    assert_matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_)));
     bench.coordinator.cancel(at(6000), &mut bench.out);
     assert_eq!(bench.cancelled(), BTreeSet::from([1, 2]));
     bench.tick(6300);

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::broker::lease::OWNER_READS;
 use crate::broker::registry::AdvertisedSlots;
@@ -628,7 +630,7 @@ fn a_new_broker_that_exits_does_not_answer_about_unknown_hits() {
     bench.open("client", open(1, 2));
     assert_eq!(bench.sent(), Vec::<String>::new());
     bench.open("client", open(2, 1));
-    assert!(matches!(bench.out[..], [Action::Send(_, Message::Placement(_))]));
+    assert_matches!(bench.out[..], [Action::Send(_, Message::Placement(_))]);
 }
 
 /// Rule A3: no slot could register while the broker was stopped, so it knows no more than when it started.

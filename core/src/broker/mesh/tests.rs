@@ -2,6 +2,7 @@ mod backoff;
 mod clients;
 mod clusters;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use super::*;
@@ -164,10 +165,7 @@ fn all_hosts_connect_in_the_first_tick_and_answer_questions() {
     }
     assert_eq!(bench.logged(), all);
     let answers = bench.ask_other_host(0, "gamma", &PING);
-    assert!(
-        matches!(&answers[..], [Ok(Message::Pong(pong))] if pong.host == "gamma" && pong.nonce == 9),
-        "{answers:?}"
-    );
+    assert_matches!(&answers[..], [Ok(Message::Pong(pong))] if pong.host == "gamma" && pong.nonce == 9);
     let greetings = bench.greetings;
     bench.advance(INTERVAL * 9);
     assert_eq!(bench.greetings, greetings, "NEWS replaces further greetings");
@@ -195,10 +193,7 @@ fn a_silent_host_is_greeted_and_then_counts_as_unreachable_until_it_answers() {
     );
     bench.advance(PATIENCE);
     let answers = bench.ask_other_host(0, "beta", &PING);
-    assert!(
-        matches!(&answers[..], [Err(note)] if note.contains("has not answered alpha for ")),
-        "{answers:?}"
-    );
+    assert_matches!(&answers[..], [Err(note)] if note.contains("has not answered alpha for "));
     assert_eq!(bench.ask_other_host(0, "gamma", &PING).len(), 1);
     bench.cut.clear();
     bench.advance(INTERVAL * 2);
@@ -221,7 +216,7 @@ fn a_broker_that_was_stopped_does_not_report_other_hosts_as_unreachable() {
     // The broker reads its sockets before it checks the time.
     bench.now += PATIENCE;
     let answers = bench.ask_other_host(0, "beta", &PING);
-    assert!(matches!(&answers[..], [Ok(Message::Pong(_))]), "{answers:?}");
+    assert_matches!(&answers[..], [Ok(Message::Pong(_))]);
 }
 
 #[test]
@@ -302,10 +297,7 @@ fn hosts_can_be_removed_and_added_without_a_restart() {
     let now = bench.now;
     bench.machines[0].set_other_hosts(now, [7; 16], ["gamma".to_owned()]);
     let answers = bench.ask_other_host(0, "beta", &PING);
-    assert!(
-        matches!(&answers[..], [Err(note)] if note.contains("has no address for beta")),
-        "{answers:?}"
-    );
+    assert_matches!(&answers[..], [Err(note)] if note.contains("has no address for beta"));
     bench.machines[0].set_other_hosts(now, [7; 16], ["beta".to_owned(), "gamma".to_owned()]);
     bench.advance(INTERVAL);
     assert_eq!(bench.logged(), ["alpha: beta Joined(Term(10))"]);
@@ -328,10 +320,7 @@ fn hints_name_the_host_with_the_most_idle_slots_first() {
     // A host without idle slots is named, too, because clients can wait there.
     let (now, open) = (bench.now, Message::Open(clients::open()));
     let out = receive(&mut bench.machines[1], now, peer("client").public(), open);
-    assert!(
-        matches!(&out[..], [.., Action::Send(to, Message::Open(_))] if *to == peer("slot1")),
-        "{out:?}"
-    );
+    assert_matches!(&out[..], [.., Action::Send(to, Message::Open(_))] if *to == peer("slot1"));
     let heartbeat = Message::Register(register(1, 0));
     receive(&mut bench.machines[2], now, peer("slot0"), heartbeat);
     bench.advance(INTERVAL * 2);
@@ -365,16 +354,10 @@ fn a_broker_answers_only_questions_from_other_hosts() {
     // A process without a broker may use any broker. But brokers forward a message only once.
     let message = relay("beta", ReturnPath::default(), PING);
     let out = receive(&mut bench.machines[0], now, stranger, message);
-    assert!(
-        matches!(&out[..], [Action::SendToHost(host, _)] if host == "beta"),
-        "{out:?}"
-    );
+    assert_matches!(&out[..], [Action::SendToHost(host, _)] if host == "beta");
     let message = relay("gamma", peer("asker").to_path(), PING);
     let out = receive(&mut bench.machines[0], now, connection(1), message);
-    assert!(
-        matches!(&out[..], [Action::Send(_, Message::Relay(answer))] if answer.note.contains("belongs to alpha")),
-        "{out:?}"
-    );
+    assert_matches!(&out[..], [Action::Send(_, Message::Relay(answer))] if answer.note.contains("belongs to alpha"));
 }
 
 #[test]
@@ -475,7 +458,7 @@ fn a_host_that_returns_with_a_lower_term_is_reachable_again() {
     let log = bench.logged();
     assert!(log.contains(&"alpha: beta Replaced(Term(9))".to_owned()), "{log:?}");
     let answers = bench.ask_other_host(0, "beta", &PING);
-    assert!(matches!(&answers[..], [Ok(Message::Pong(_))]), "{answers:?}");
+    assert_matches!(&answers[..], [Ok(Message::Pong(_))]);
 }
 
 /// Whether the broker of a host says that gamma cannot connect to it.

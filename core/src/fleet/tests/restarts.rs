@@ -1,5 +1,7 @@
 //! Versions that get one attempt to start, and no trial.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Bench {
@@ -53,7 +55,7 @@ fn a_version_that_does_not_start_waits_for_the_next_restart() {
         assert_eq!(bench.fleet.next_deadline(), None);
         bench.restarts(200);
         assert!(!bench.fleet.has_given_up());
-        assert!(matches!(bench.tick(300)[..], [Action::Start(_), Action::Start(_)]));
+        assert_matches!(bench.tick(300)[..], [Action::Start(_), Action::Start(_)]);
     }
 }
 

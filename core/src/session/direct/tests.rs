@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::super::Outcome;
 use super::super::phase::Phase;
 use super::super::tests::{Bench, INTERVAL, TTL};
@@ -188,7 +190,7 @@ fn a_silent_broker_does_not_matter_while_the_slot_answers() {
         receive_direct(&mut bench, answer);
     }
     assert!(sent(&mut bench).iter().all(|what| what.ends_with("DIRECT")));
-    assert!(matches!(&bench.hit.phase, Phase::Open(hit) if !hit.is_resuming()));
+    assert_matches!(&bench.hit.phase, Phase::Open(hit) if !hit.is_resuming());
 }
 
 #[test]
@@ -212,7 +214,7 @@ fn the_end_of_a_hit_does_not_overtake_its_last_bytes() {
         "the slot's last bytes may arrive later than the broker's CLOSED"
     );
     receive_direct(&mut bench, closed(ClosedReason::WorkerLeft));
-    assert!(matches!(bench.hit.outcome(), Some(Outcome::Lost(Lost::Closed(..)))));
+    assert_matches!(bench.hit.outcome(), Some(Outcome::Lost(Lost::Closed(..))));
     // The slot may exit before the client has read this.
     for lost in [true, false] {
         let mut bench = direct_client();
@@ -224,13 +226,14 @@ fn the_end_of_a_hit_does_not_overtake_its_last_bytes() {
         } else {
             bench.step(LAST_BYTES_WITHIN);
         }
-        assert!(matches!(bench.hit.outcome(), Some(Outcome::Lost(Lost::Closed(..)))));
+        assert_matches!(bench.hit.outcome(), Some(Outcome::Lost(Lost::Closed(..))));
         assert_eq!(bench.sent(), [""; 0], "a Hit that has ended is not resumed");
     }
     let mut bench = direct_client();
     bench.receive(closed(ClosedReason::WorkerDied));
-    assert!(
-        matches!(bench.hit.outcome(), Some(Outcome::Lost(Lost::Closed(..)))),
+    assert_matches!(
+        bench.hit.outcome(),
+        Some(Outcome::Lost(Lost::Closed(..))),
         "a dead worker sends nothing more"
     );
 }

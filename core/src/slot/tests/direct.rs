@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::protocol::message::{KeepAlive, Opened, Ping, Released};
 use crate::session::{Config, Session};
@@ -183,11 +185,8 @@ fn a_replaced_client_gets_closed() {
     bench.done();
     bench.receive_direct(&keep_alive(1, 1));
     let answer = bench.out.pop().unwrap();
-    assert!(
-        matches!(&answer, Action::SendDirect(_, Message::Closed(closed))
-            if closed.reason == ClosedReason::Superseded && closed.attach == Attach(1)),
-        "{answer:?}"
-    );
+    assert_matches!(&answer, Action::SendDirect(_, Message::Closed(closed))
+            if closed.reason == ClosedReason::Superseded && closed.attach == Attach(1));
     bench.receive_direct(&data(1, 1, 5, b"late", true));
     assert_eq!(bench.done(), [""; 0]);
 }

@@ -1,5 +1,6 @@
 //! Tests of the Prometheus output.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use zhit_core::protocol::limits::REQUEST_TIMES;
@@ -169,8 +170,5 @@ fn the_table_of_hosts_has_one_row_for_each() {
         .map(|query| query["expr"].as_str().unwrap())
         .filter(|query| !query.contains(" by (instance) ("));
     let others: Vec<_> = others.collect();
-    assert!(
-        matches!(others[..], [only] if only.starts_with("max by (instance, version) (")),
-        "{others:?}"
-    );
+    assert_matches!(others[..], [only] if only.starts_with("max by (instance, version) ("));
 }

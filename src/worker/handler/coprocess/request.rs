@@ -17,8 +17,8 @@ use crate::worker::handler::sent::{HINT_AFTER, SentRequest, reply_for};
 
 /// Whether Node, Java and .NET would read this line as several.
 fn has_inner_carriage_return(request: &[u8]) -> bool {
-    let line = request.strip_suffix(b"\n").unwrap_or(request);
-    line.strip_suffix(b"\r").unwrap_or(line).contains(&b'\r')
+    let line = request.trim_suffix(b"\n");
+    line.trim_suffix(b"\r").contains(&b'\r')
 }
 
 impl Coprocess {

@@ -1,5 +1,6 @@
 //! Connections to a server. The test itself is the server.
 
+use std::assert_matches;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
@@ -146,7 +147,7 @@ fn after_an_early_reply_the_server_must_read_the_rest_of_the_request() {
         .end
         .expect("the end after the grace");
     assert_eq!(end.reply, Some((Status::Ok, String::new())));
-    assert!(matches!(end.next, NextHandler::Nothing(why) if why.contains("hung")));
+    assert_matches!(end.next, NextHandler::Nothing(why) if why.contains("hung"));
 }
 
 #[test]

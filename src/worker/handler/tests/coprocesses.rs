@@ -1,5 +1,7 @@
 //! Co-processes: requests that end early, and what follows them.
 
+use std::assert_matches;
+
 use super::*;
 use crate::layout::{Ends, Framing, Lifecycle, Marks, OnStderr, Reuse};
 use crate::worker::handler::{Coprocess, SlotFacts};
@@ -115,10 +117,7 @@ fn a_coprocess_that_replies_and_does_not_read_on_is_killed() {
         );
         let End { reply: end, next } = hit.ask(vec![b'x'; LONG]).end;
         assert_eq!(end, Some((reply.0, reply.1.to_owned())), "the client has the reply");
-        assert!(
-            matches!(&next, NextHandler::Nothing(why) if why.contains("stopped reading for 200ms")),
-            "{next:?}"
-        );
+        assert_matches!(&next, NextHandler::Nothing(why) if why.contains("stopped reading for 200ms"));
     }
 }
 

@@ -274,6 +274,7 @@ fn close(connection: OwnedFd) -> Step {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::{Read as _, Write as _};
     use std::os::unix::net::UnixStream;
 
@@ -298,13 +299,13 @@ mod tests {
             assert!(accept_test.awaited().is_some());
             drop(server);
             let finding = check_at(Moment::ZERO, accept_test).break_value().unwrap();
-            assert!(matches!(
+            assert_matches!(
                 finding,
                 Finding::Works {
                     has_announced_ready: true,
                     ..
                 }
-            ));
+            );
         }
     }
 
@@ -316,7 +317,7 @@ mod tests {
         drop(server);
         let accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
         let finding = check_at(Moment::ZERO + HOLD_TIME, accept_test).break_value().unwrap();
-        assert!(matches!(finding, Finding::Closes));
+        assert_matches!(finding, Finding::Closes);
     }
 
     /// Otherwise the worker would never sleep during the pause.

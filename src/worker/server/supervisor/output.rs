@@ -68,7 +68,7 @@ impl ServerOutput {
     pub(super) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
         let (pid, is_plain) = (self.pid, self.splitter.is_plain);
         let mut take = |piece: &[u8]| {
-            let line = String::from_utf8_lossy(piece.strip_suffix(b"\n").unwrap_or(piece));
+            let line = String::from_utf8_lossy(piece.trim_suffix(b"\n"));
             let is_new = is_new(&line);
             if is_plain {
                 log::pass_on(piece);
@@ -132,7 +132,7 @@ impl Splitter {
                 self.line.extend_from_slice(piece);
                 self.is_redrawn = !is_end && (self.is_redrawn || piece.contains(&b'\r'));
             } else {
-                let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+                let text = piece.trim_suffix(b"\n");
                 let (kept, cut) = text.split_at(text.len().min(LINE_BYTES_MAX - self.line.len()));
                 self.line.extend_from_slice(kept);
                 self.cut_bytes += cut.len();

@@ -1,5 +1,6 @@
 //! Simulates an operator who drains, reloads and resumes one host after another while the callers keep running.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use support::host::{Ended, Host, Process, eventually, while_changing};
@@ -69,7 +70,7 @@ impl Operator {
             // The exit code is 3 if a server on trial failed its first Hit, or if a server was killed soon after
             // starting.
             let ready = desk.zhit(&["ping", host, "--wait-ready", "60s"]).run();
-            assert!(matches!(ready.code, 0 | 3), "{}", ready.stderr);
+            assert_matches!(ready.code, 0 | 3, "{}", ready.stderr);
             desk.zhit(&["resume", host]).run().code(0);
         }
         // Kills can make a worker refuse a version, and its old servers then stay awake until another version passes

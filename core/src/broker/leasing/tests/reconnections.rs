@@ -1,5 +1,7 @@
 //! Rule N2, and the broker's half of rule N4. In the simulator, the client's half would hide a bug here.
 
+use std::assert_matches;
+
 use super::*;
 use crate::protocol::mutation::{Bug, assert_broken_by};
 
@@ -64,7 +66,7 @@ fn a_client_that_returns_without_a_farewell_gets_a_new_lease() {
             ..open(1, 2)
         },
     );
-    assert!(matches!(&bench.out[0], Action::Send(_, Message::Close(close)) if close.attach == Attach(1)));
+    assert_matches!(&bench.out[0], Action::Send(_, Message::Close(close)) if close.attach == Attach(1));
     for _ in 0..2 {
         bench.route("slot", Command::Closed, 1);
     }

@@ -1,5 +1,7 @@
 //! One broker among many hosts that are down.
 
+use std::assert_matches;
+
 use super::*;
 
 /// The broker of alpha. The test plays the other hosts.
@@ -174,10 +176,7 @@ fn parked_hosts_are_still_listed_and_explained_and_follow_the_layout() {
     cluster.advance(INTERVAL * 20);
     let question = Message::Relay(Relay::to(&cluster.parked_host(), &PING));
     let actions = receive(&mut cluster.machine, cluster.now, peer("asker"), question);
-    assert!(
-        matches!(&actions[..], [Action::Send(_, Message::Relay(relay))] if relay.note.contains("has never answered")),
-        "{actions:?}"
-    );
+    assert_matches!(&actions[..], [Action::Send(_, Message::Relay(relay))] if relay.note.contains("has never answered"));
     cluster.machine.set_other_hosts(cluster.now, [7; 16], names(150));
     let expected: BTreeSet<String> = names(150).collect();
     assert!(cluster.machine.mesh.hosts().eq(&expected));

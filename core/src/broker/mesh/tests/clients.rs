@@ -1,5 +1,7 @@
 //! Tests of clients that use a broker of another host.
 
+use std::assert_matches;
+
 use super::super::*;
 use super::tests::{Bench, add_worker};
 use crate::broker::Machine;
@@ -33,11 +35,8 @@ fn a_client_from_another_host_is_served() {
     let now = Moment::from_micros(1_000_000);
     let machine = &mut Machine::new(now, config("beta", 10));
     let out = receive(machine, now, client, Message::Open(open()));
-    assert!(
-        matches!(&out[..], [Action::Send(to, Message::Placement(placement))]
-            if *to == client && placement.refusal == Some(RefusalReason::NoWorker)),
-        "{out:?}"
-    );
+    assert_matches!(&out[..], [Action::Send(to, Message::Placement(placement))]
+            if *to == client && placement.refusal == Some(RefusalReason::NoWorker));
     add_worker(machine, now, 1);
     let mut out = receive(machine, now, client, Message::Open(open()));
     let lease = out.iter().find_map(|action| match action {

@@ -1,5 +1,7 @@
 //! Senders whose layout names another cluster.
 
+use std::assert_matches;
+
 use super::*;
 use crate::protocol::message::Open;
 
@@ -39,10 +41,7 @@ fn a_client_of_another_cluster_is_told_the_name_first_and_then_served() {
         let actions = receive(&mut bench.machines[0], bench.now, peer("client").public(), open);
         let is_name = |action: &Action| matches!(action, Action::Send(_, Message::Greet(own)) if own.cluster == "live");
         assert_eq!(actions.iter().any(is_name), is_told, "{actions:?}");
-        assert!(
-            matches!(&actions[..], [.., Action::Send(_, Message::Open(_))]),
-            "{actions:?}"
-        );
+        assert_matches!(&actions[..], [.., Action::Send(_, Message::Open(_))]);
     }
 }
 
@@ -59,8 +58,5 @@ fn a_forwarded_question_learns_the_cluster_of_the_host_that_answers() {
         other => panic!("{other:?}"),
     });
     let answers: Vec<Message> = answers.collect();
-    assert!(
-        matches!(&answers[..], [Message::Greet(own), Message::Pong(_)] if own.cluster == "live"),
-        "{answers:?}"
-    );
+    assert_matches!(&answers[..], [Message::Greet(own), Message::Pong(_)] if own.cluster == "live");
 }

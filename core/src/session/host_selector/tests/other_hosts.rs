@@ -1,5 +1,6 @@
 //! A client that asks several hosts.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -216,7 +217,7 @@ fn a_client_that_has_sent_no_request_leaves_a_silent_host() {
         assert_eq!(bench.hit.host(), None, "its own host has newer hints");
         let (left, messages) = bench.hit.take_farewell().expect("the OPEN is withdrawn");
         assert_eq!(left, unplugged);
-        assert!(matches!(messages, [Message::Withdraw(_), Message::Close(_)]));
+        assert_matches!(messages, [Message::Withdraw(_), Message::Close(_)]);
         let attempt = open(&mut bench).attempt.0;
         bench.receive(refused(attempt, RefusalReason::Busy, &hints));
         assert!(bench.hit.host().is_some() && bench.hit.host() != unplugged.as_deref());
@@ -509,7 +510,7 @@ fn a_forbidden_repetition_does_not_prove_that_the_request_never_ran() {
     bench.pass(INTERVAL);
     assert!(open(&mut bench).is_repeat);
     bench.receive(refused(2, RefusalReason::Forbidden, &[("beta", 1)]));
-    assert!(matches!(&bench.out[..], [(_, Message::Withdraw(withdraw))] if withdraw.needs_proof));
+    assert_matches!(&bench.out[..], [(_, Message::Withdraw(withdraw))] if withdraw.needs_proof);
     assert_eq!((bench.hit.host(), bench.hit.ledger().maybe), (None, 1));
 }
 
