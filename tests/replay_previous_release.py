@@ -36,31 +36,10 @@ class Edit:
 
 # The exceptions for changed results. Each key quotes an upgrade step from the sections of CHANGELOG.md above the previous release's, with
 # any line breaks, and its edits do what that step tells users to do.
-UPGRADE_STEPS: dict[str, list[Edit]] = {
-    "Add `--no-fail-fast`": [
-        Edit("tests/system/recipes.md", "--label /orders 7 8", "--label /orders --no-fail-fast 7 8"),
-        Edit("tests/system/recipes.md", "--pool slow --timeout 2s", "--pool slow --no-fail-fast --timeout 2s"),
-        Edit("tests/system/recipes.md", "zhit client --pool calc 'rate", "zhit client --pool calc --no-fail-fast 'rate"),
-        Edit("tests/system/recipes.md", "zhit client --pool loop 'x=42", "zhit client --pool loop --no-fail-fast 'x=42"),
-    ],
-    "Use the new recipe, or `--no-fail-on-stderr`": [
-        Edit("tests/system/recipes.md", "zhit worker --pool draw ", "zhit worker --pool draw --no-fail-on-stderr "),
-    ],
-    "Write `zhit::then(close, check)`, or `zhit::then(sqlite3_finalize, [](int) {})` to ignore the result": [
-        Edit("docs/c.md", '"Database", sqlite3_close)', '"Database", zhit::then(sqlite3_close, check))'),
-        Edit("docs/c.md", '"Query", sqlite3_finalize)', '"Query", zhit::then(sqlite3_finalize, [](int) {}))'),
-    ],
-    "Pass 5 or 6 first": [Edit("tests/libraries/dotnet/Basics.cs", 'new Zhit.Busy("another', 'new Zhit.Busy(5, "another')],
-    "If a script matches the message about them, expect that flag in it": [
-        Edit("docs/programs.md", "2 failed (--fail-fast)", "2 failed; to continue after a failure, pass --no-fail-fast"),
-    ],
-}
+UPGRADE_STEPS: dict[str, list[Edit]] = {}
 
-# The tests of 0.17.0 start their listeners with a spelling that its manual doesn't show. These edits change no result.
-FIXTURE_EDITS = [
-    Edit("tests/support/python/support.py", '"client", *arguments, "--listen", address', '"listen", address, *arguments'),
-    Edit("tests/examples/test_tcl.py", '"client", "--listen", self.path', '"listen", self.path'),
-]
+# Edits to the previous release's tests, where they rely on something that its manual doesn't show. These edits change no result.
+FIXTURE_EDITS: list[Edit] = []
 
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/system/recipes.md")
 # The tests that run the examples, and the manual's `pycon` blocks.
