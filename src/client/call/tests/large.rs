@@ -1,7 +1,5 @@
 //! Replies that need several chunks of output.
 
-use std::assert_matches;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -61,7 +59,7 @@ fn next_event(converter: &mut Converter) -> Event {
 fn a_large_result_is_printed_in_chunks_after_the_request_to_close() {
     let array = r#"{"$":"ndarray","v":0,"dtype":"|b1","shape":[1000000]}"#;
     let mut converter = converting(array, &vec![0; 1_000_000]);
-    assert_matches!(next_event(&mut converter), Event::Step(Step::Close(..)));
+    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(..))));
     let mut output = Vec::new();
     while let Event::Output(_, chunk) = next_event(&mut converter) {
         assert!(chunk.len() < 5_000_000);
@@ -74,12 +72,12 @@ fn a_large_result_is_printed_in_chunks_after_the_request_to_close() {
 fn a_line_is_printed_at_once_so_that_clients_can_share_a_file() {
     let line = format!("[{}1]", "1,".repeat(100_000));
     let mut converter = converting(&line, b"");
-    assert_matches!(next_event(&mut converter), Event::Step(Step::Close(..)));
-    assert_matches!(next_event(&mut converter), Event::Output(_, chunk) if chunk == format!("{line}\n"));
+    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(..))));
+    assert!(matches!(next_event(&mut converter), Event::Output(_, chunk) if chunk == format!("{line}\n")));
 }
 
 #[test]
 fn a_large_result_that_is_invalid_at_its_end_prints_nothing() {
     let mut converter = converting(&format!(r#"[{}{{"$":"new","v":1}}]"#, "1,".repeat(100_000)), b"");
-    assert_matches!(next_event(&mut converter), Event::Done(Err(why)) if why.contains("unknown"));
+    assert!(matches!(next_event(&mut converter), Event::Done(Err(why)) if why.contains("unknown")));
 }
