@@ -209,7 +209,7 @@ def test_a_listener_that_dies_causes_no_sigpipe(site):
 @pytest.mark.parametrize("place", ["tcp", "tls"], indirect=True)
 def test_a_large_request_that_waits_too_long_names_the_tcp_limit(place: dict) -> None:
     def shorten_limit(hit) -> None:
-        hit._cannot_announce = place["addresses"]  # Otherwise the request is not sent before the Hit has its slot.
+        hit._may_cancel = False  # Otherwise the request is not sent before the Hit has its slot.
         # Like the real limit, it must expire while the client waits. During a write, the ssl module of older Pythons drops the errno.
         hit._on_silence = lambda: hit.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 100)
 

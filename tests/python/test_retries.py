@@ -228,15 +228,14 @@ def ending(code):
     return frame(b"X", struct.pack(">IQQ", code, 0, 0) + b"refused")
 
 
-def play(server, *connections):
-    """Each connection is a list of what to expect, and what to send then."""
-    for steps in connections:
-        connection, _ = server.accept()
-        with connection, connection.makefile("rb") as received:
-            for expected, answer in steps:
-                equal(received.read(len(expected)), expected)
-                connection.sendall(answer)
-            equal(received.read(), b"")
+def play(server, steps):
+    """Each step says what to expect, and what to send then."""
+    connection, _ = server.accept()
+    with connection, connection.makefile("rb") as received:
+        for expected, answer in steps:
+            equal(received.read(len(expected)), expected)
+            connection.sendall(answer)
+        equal(received.read(), b"")
 
 
 KEEP = b"label=\tkeep\nlabel=\n"
@@ -245,24 +244,19 @@ ANNOUNCE, REQUEST = frame(b"H", KEEP + b"announce=1"), frame(b"D", b"tea") + fra
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize(
-    ("connections", "outcome"),
+    ("steps", "outcome"),
     [
-        ([[(ANNOUNCE, ending(2))], [(frame(b"H", KEEP) + REQUEST, frame(b"E", b"ok"))]], b"ok"),
-        ([[(ANNOUNCE, ending(2))], [(frame(b"H", KEEP) + REQUEST, ending(5))]], zhit.Lost),
-        ([[(ANNOUNCE, frame(b"G")), (REQUEST, ending(5))]], zhit.Lost),
-        ([[(ANNOUNCE, frame(b"G") + ending(5))]], zhit.Busy),
+        ([(ANNOUNCE, frame(b"G")), (REQUEST, ending(5))], zhit.Lost),
+        ([(ANNOUNCE, frame(b"G") + ending(5))], zhit.Busy),
     ],
-    ids=["old-listener", "busy-old-listener", "busy-after-a-read", "busy-before-a-read"],
+    ids=["busy-after-a-read", "busy-before-a-read"],
 )
-def test_busy_means_that_nothing_was_read(ask, connections, outcome, is_async):
+def test_busy_means_that_nothing_was_read(ask, steps, outcome, is_async):
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
         server.settimeout(60)
-        played = threads.submit(play, server, *connections)
+        played = threads.submit(play, server, steps)
         address, source = f"tcp://127.0.0.1:{server.getsockname()[1]}", io.BytesIO(b"tea")
-        if isinstance(outcome, bytes):
-            equal(ask(address, source, is_async), outcome)
-        else:
-            with raises(outcome):
-                ask(address, source, is_async)
+        with raises(outcome):
+            ask(address, source, is_async)
         played.result()
     equal(source.tell() == 0, outcome is zhit.Busy)

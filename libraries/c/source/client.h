@@ -397,13 +397,13 @@ static inline zhit_answer zhit_ask_in_turn_(zhit_client *client, const zhit_piec
     if (!reply) {
         return zhit_not_sent_("cannot send the request: out of memory");
     }
-    for (int may_announce = 1;;) {
+    for (;;) {
         zhit_call_ call;
         memset(&call, 0, sizeof call);
         call.client = client;
         call.pieces = *pieces;
         if (!shared->has_greeted) {
-            call.awaits_slot = may_announce && pieces->source;
+            call.awaits_slot = pieces->source != NULL;
             zhit_send_options_(client, call.awaits_slot);
         }
         zhit_answer answer = zhit_exchange_(&call);
@@ -412,11 +412,8 @@ static inline zhit_answer zhit_ask_in_turn_(zhit_client *client, const zhit_piec
             reply->body = call.body;
             return answer;
         }
-        /* Needed by: 0.17.0, which refuses the option `announce` with code 2. */
-        int is_refused = call.awaits_slot && answer.code == 2;
-        may_announce = !(is_refused && zhit_dial_(client, NULL));
-        int may_move = is_refused || (answer.outcome == ZHIT_BUSY && shared->answered == 0);
-        if (may_announce && !(may_move && zhit_connect_next_(client, NULL))) {
+        int may_move = answer.outcome == ZHIT_BUSY && shared->answered == 0;
+        if (!may_move || !zhit_connect_next_(client, NULL)) {
             zhit_end_hit_(client, &answer, call.body);
             return answer;
         }

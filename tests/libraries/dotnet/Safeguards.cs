@@ -57,7 +57,6 @@ internal static class Safeguards
         "retry" => Retry(words[1], words[2]),
         "cancel" => Cancel(Unzipping([1])),
         "cancel-waiting" => Cancel(new byte[100_000]),
-        "cancel-array" => CancelArray(),
         "commit" => Commit(words[1]),
         "destroy" => Destroy(words[1]),
         "enums" => Enums(words[1]),
@@ -112,30 +111,6 @@ internal static class Safeguards
 
         await cancel.CancelAsync();
         Console.WriteLine((await input.ReadToEndAsync()).Length + " more bytes");
-        await Expect<OperationCanceledException>(() => call);
-    }
-
-    // The frame C cannot overtake a request that fills the socket. This listener refuses `announce`, as that of 0.17.0 does.
-    private static async Task CancelArray()
-    {
-        using var listener = new TcpListener(IPAddress.Loopback, 0);
-        using var cancel = new CancellationTokenSource();
-        listener.Start();
-        await using var hit = new Zhit("tcp://" + listener.LocalEndpoint);
-        var request = new byte[32 << 20];
-        var call = hit.AskAsync(request, cancel.Token);
-        using (var old = await listener.AcceptTcpClientAsync())
-        {
-            await old.GetStream().WriteAsync((byte[])[(byte)'X', 0, 0, 0, 20, 0, 0, 0, 2, .. new byte[16]]);
-            await old.GetStream().CopyToAsync(Stream.Null);
-        }
-
-        using var link = await listener.AcceptTcpClientAsync();
-        using var received = new MemoryStream();
-        await link.GetStream().ReadExactlyAsync(new byte[100]);
-        await cancel.CancelAsync();
-        await link.GetStream().CopyToAsync(received);
-        Console.WriteLine(received.Length + 100 < request.Length ? "cut" : "whole");
         await Expect<OperationCanceledException>(() => call);
     }
 

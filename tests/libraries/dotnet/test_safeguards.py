@@ -72,10 +72,6 @@ def test_a_large_first_request_that_is_cancelled_before_its_slot_is_never_sent(s
     assert run(site, "cancel-waiting") == ["0 more bytes"]
 
 
-def test_a_large_first_request_that_is_cancelled_never_becomes_complete(site):
-    assert run(site, "cancel-array") == ["cut"]
-
-
 def test_close_throws_if_an_error_of_the_caller_prevented_the_commit(site):
     assert run(site, "commit", serve(site, "python")) == ["Close: Lost", "Dispose: returned", "Close after Lost: returned"]
 

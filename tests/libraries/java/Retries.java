@@ -6,7 +6,6 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
-import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -38,7 +37,6 @@ final class Retries {
         retriesACall(words[0], words[1]);
         hangsUpIfCancelledWithoutASlot();
         keepsALargeRequestUntilItHasASlot();
-        hangsUpIfTheCancelCannotFollowALargeRequest();
         System.out.println("done");
     }
 
@@ -83,27 +81,6 @@ final class Retries {
                 assert input.read() < 0 : "the request was sent";
             }
             assert call.get().mayHaveRun == 0;
-        }
-    }
-
-    // Needed by: 0.17.0, which refuses the option announce.
-    private static void hangsUpIfTheCancelCannotFollowALargeRequest() throws Exception {
-        var control = new Zhit.Control();
-        var request = new byte[32 << 20]; // More than a socket takes.
-        try (var listener = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
-                var hit = Zhit.builder("tcp://127.0.0.1:" + listener.getLocalPort()).keepConnection(false).connect()) {
-            var call = new FutureTask<>(() -> thrown(Zhit.Lost.class, () -> hit.ask(request, control)));
-            new Thread(call).start();
-            try (var refused = listener.accept()) {
-                refused.getOutputStream().write(ByteBuffer.allocate(25).put((byte) 'X').putInt(20).putInt(2).array());
-                refused.getInputStream().readAllBytes();
-            }
-            try (var link = listener.accept(); var input = link.getInputStream()) {
-                input.readNBytes(100);
-                control.cancel();
-                assert input.readNBytes(request.length - 100).length < request.length - 100 : "the request is complete";
-            }
-            call.get();
         }
     }
 

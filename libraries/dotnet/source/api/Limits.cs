@@ -31,7 +31,6 @@ private const string LongestTtl = "24h";
 private const int DeadHostMilliseconds = 60000; // Linux also applies it to a healthy listener that does not read.
 private const int HeadBytes = 5;
 private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
-private const int InvalidOption = 2;
 private const int NoBroker = 4;
 private const int NoSlot = 5;
 private const int ConnectionFailed = 6;

@@ -3,11 +3,6 @@ private sealed class Itinerary
 {
     private readonly Queue<Address> _untried;
     private readonly Queue<Address> _silent = new Queue<Address>(); // Their TLS handshake was cut short, so they get a second attempt.
-    private Address _current;
-
-    // Needed by: 0.17.0, which refuses the option `announce`. Such an address is tried again at once, without it.
-    private bool _mustRepeat;
-    private bool _isRepeating;
 
     // The random order spreads the Hits over the listeners.
     public Itinerary(string texts)
@@ -18,7 +13,7 @@ private sealed class Itinerary
 
     public bool IsEmpty
     {
-        get { return !_mustRepeat && _untried.Count == 0 && _silent.Count == 0; }
+        get { return _untried.Count == 0 && _silent.Count == 0; }
     }
 
     // Whether the address that was taken last should give way if it is silent. Otherwise nothing better than waiting is left.
@@ -27,22 +22,9 @@ private sealed class Itinerary
         get { return _untried.Count > 0; }
     }
 
-    // Whether to ask the address that was taken last to announce the slot.
-    public bool MayAnnounce
-    {
-        get { return !_isRepeating; }
-    }
-
     public Address TakeNext()
     {
-        _isRepeating = _mustRepeat;
-        _mustRepeat = false;
-        return _isRepeating ? _current : _current = (HasUntried ? _untried : _silent).Dequeue();
-    }
-
-    public void OnAnnounceRefused()
-    {
-        _mustRepeat = true;
+        return (HasUntried ? _untried : _silent).Dequeue();
     }
 
     public void OnSilence(Address address)

@@ -10,7 +10,6 @@ public static final int CONNECT_MILLIS = 3000;
 private static final int MAX_CONTROL_BYTES = 65536; // The payload of all frames but D and E.
 private static final int HEAD_BYTES = 5;
 private static final int PIECE_BYTES = 65536; // A socket takes this much even if the other side does not read.
-private static final int INVALID_OPTION = 2;
 private static final int NO_BROKER = 4;
 private static final int NO_SLOT = 5;
 private static final int CONNECTION_FAILED = 6;
