@@ -38,7 +38,7 @@ class Sandbox:
     - `types` lists the dataclasses, named tuples, enums and exceptions that callers accept, besides Python's and zhit's own.
     - `max_reply` is the maximum size of a reply (256 MiB by default)."""
 
-    # Instances set these attributes only if the argument was given. Needed by: pickles from 0.7.0, which lack them.
+    # Instances set these attributes only if the argument was given. Stored pickles may lack them too.
     _home: Sequence[str] = ()
     _ignore_chmod = False
 

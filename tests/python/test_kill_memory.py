@@ -104,14 +104,6 @@ def test_a_limit_below_the_size_after_setup_fails_the_start(site):
     assert "needs more memory than kill_memory" in User(site, "'probe:Probe', kill_memory='2MiB'")()
 
 
-@pytest.mark.parametrize("argument", ["kill_memory='1GiB'", "sandbox=True"])
-def test_an_old_program_is_refused(site, argument):
-    (site.folder / "bin/zhit").unlink()
-    site.write("bin/zhit", "#!/bin/sh\necho 'Usage: zhit serve [--max-memory SIZE]'").chmod(0o755)
-    error = User(site, f"'probe:Probe', {argument}")()
-    assert f"cannot use {argument.partition('=')[0]}: {site.folder}/bin/zhit is too old" in error, error
-
-
 def test_an_invalid_limit_and_an_executor_without_the_program_are_refused(monkeypatch):
     with raises(ValueError, "cannot use kill_memory='much'"):
         zhit.Executor(kill_memory="much")

@@ -89,6 +89,13 @@ with zhit.Executor(1) as executor:
     equal(type(executor.submit(int, "x").exception()), ValueError)
 """
 
+# Servers with an older library still run, but they refuse the request `all`.
+REFUSES_ALL = """
+import json, zhit
+error = {"classes": ["builtins:ValueError"], "message": "cannot do 'all'", "traceback": ""}
+zhit.serve(list, lambda state, request: json.dumps({"error": error}) + "\\n")
+"""
+
 # The template chooses a temporary directory before it loads SQLite. The worker must not override it.
 OWN_TMPDIR = """
 import os, zhit
@@ -129,17 +136,23 @@ def test_the_releases_understand_each_other(site, previous, name):
     equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
 
-def test_an_old_server_runs_nothing_of_later(site, previous):
-    site.write("marker.py", "import os\nclass Marker:\n    def __init__(self): os.mkdir('ran')\n    def run(self): pass")
-    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "marker:Marker", env=using(previous))
-    address = site.listener("--wait", "60s")
-    for uses_pickle in False, True:
-        pool = zhit.Pool("marker:Marker", address=address, pickle=uses_pickle)
-        with pytest.raises(ValueError, match="upgrade its library to zhit 0.18.0 or newer: cannot do 'all'"), pool.later() as marker:
-            ran = marker.run()
-        with pytest.raises(RuntimeError, match="did not run"):
-            zhit.result(ran)
-    assert not (site.folder / "ran").exists()
+@pytest.mark.parametrize("uses_pickle", [False, True])
+def test_an_old_server_runs_later(site, previous, uses_pickle):
+    site.write("adder.py", "class Adder:\n    def add(self, first, second): return first + second")
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "adder:Adder", env=using(previous))
+    with zhit.Pool("adder:Adder", address=site.listener("--wait", "60s"), pickle=uses_pickle).later() as adder:
+        total = adder.add(20, 22)
+    equal(zhit.result(total), 42)
+
+
+@pytest.mark.parametrize("uses_pickle", [False, True])
+def test_a_server_that_does_not_know_later_is_told_to_upgrade(site, uses_pickle):
+    site.worker("--server", "--", sys.executable, "-c", REFUSES_ALL)
+    pool = zhit.Pool("adder:Adder", address=site.listener("--wait", "60s"), pickle=uses_pickle)
+    with pytest.raises(ValueError, match="upgrade its library to zhit 0.18.0 or newer: cannot do 'all'"), pool.later() as adder:
+        total = adder.add(20, 22)
+    with pytest.raises(RuntimeError, match="did not run"):
+        zhit.result(total)
 
 
 def test_an_old_server_loads_all_parts_of_a_copy(site, previous):

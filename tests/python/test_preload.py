@@ -153,12 +153,6 @@ def test_the_page_gets_the_error_of_the_template_or_of_a_copy(here):
             pool_with("Lib.setup = classmethod(lambda *_: {}['licence'])", sandbox=sandbox).start()
 
 
-def test_an_old_program_is_refused(here):
-    (program := here.write("old/zhit", "#!/bin/sh\necho --kill-memory --sandbox")).chmod(0o755)
-    user = User(here, "'lib:Lib', preload=True", env={"PATH": f"{program.parent}:{os.environ['PATH']}"})
-    assert re.search("cannot use preload: .* is too old", user())
-
-
 def test_an_executor_preloads_its_script_and_modules(site):
     equal(site.run(sys.executable, site.write("script.py", SCRIPT)), "printed\n" * 3 + "1 4 True\n")
 

@@ -203,29 +203,29 @@ def test_only_its_own_futures_are_stopped():
 
 
 def test_a_listener_that_ignores_the_stop_causes_an_error(here, lib, monkeypatch):
-    """This mock ignores the frame S, as releases up to 0.7.0 do."""
+    """This mock ignores the frame S."""
     monkeypatch.setattr(stops, "CONFIRM_SECONDS", 0)
     with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind("old.sock")
+        listener.bind("deaf.sock")
         listener.listen()
-        with zhit.Pool(lib.Work, address="old.sock", wait=0.1) as pool:
+        with zhit.Pool(lib.Work, address="deaf.sock", wait=0.1) as pool:
             future = pool.submit("work", "job")
             with listener.accept()[0] as connection:
                 assert connection.recv(1 << 16)
-                with raises(RuntimeError, "has release 0.7.0 or older"):
+                with raises(RuntimeError, "has not confirmed the stop within 0.1 s"):
                     pool.stop_job(future)
                 connection.sendall(frame(b"E", b'{"value":42}\n'))
                 equal(future.result(PATIENCE), 42)
 
 
 def test_a_program_that_refuses_the_stop_causes_an_error(lib, monkeypatch):
-    """Releases up to 0.7.0 refuse the option as they refuse each unknown one."""
+    """A listener that is exiting may refuse the connection. An unknown option provokes a refusal here."""
     monkeypatch.setattr(watched, "STOP_OPTION", b"unknown=")
     with zhit.Executor(1) as executor:
         future = executor.submit(lib.work, "job", "wait")
         begun("job")
         try:
-            with raises(RuntimeError, "is too old; upgrade it"):
+            with raises(RuntimeError, "refused the request"):
                 executor.stop_job(future)
         finally:
             Path("job.go").touch()

@@ -15,6 +15,7 @@ from zhit._wire.notes import Notes
 
 Source = Union[bytes, Reader]
 
+# Servers with an older library still run (docs/compatibility.md), but they refuse `all`.
 _UPGRADE = "cannot run later: the server does not know the request `all`; upgrade its library to zhit 0.18.0 or newer"
 _piece_line = re.compile(rb'\{ *"piece" *: *(\d{1,18}) *\}\n').match
 

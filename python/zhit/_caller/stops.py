@@ -26,10 +26,7 @@ def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may
     else:
         wait = serve_flags.seconds("wait", options.named.get("wait", USUAL_WAIT_SECONDS))
         seconds = min(wait, LONGEST_WAIT_SECONDS) + CONFIRM_SECONDS
-        problem = (
-            f"zhit has not confirmed the stop within {seconds:g} s; if the job still waits for a slot, call stop_job again; "
-            "if its listener or worker has release 0.7.0 or older, upgrade it"
-        )
+        problem = f"zhit has not confirmed the stop within {seconds:g} s; if the job still waits for a slot, call stop_job again"
     end = time.monotonic() + seconds
     while not link.stop():
         if is_native:  # A C server that polls for cancellation consumes all frames before the worker sees them.

@@ -29,9 +29,7 @@ class _Source(TypedDict, total=False):
 
 
 class _Preloads(TypedDict, total=False):
-    # Extra modules to import, if the pool uses `preload`. The list is part of the pool's family hash, so a caller that sends this key
-    # never joins a keeper that is too old to know it.
-    preload: list[str]
+    preload: list[str]  # Extra modules to import, if the pool uses `preload`. The list is part of the pool's family hash.
 
 
 class Recipe(_Source, _Preloads):
@@ -39,23 +37,12 @@ class Recipe(_Source, _Preloads):
 
     name: str
     identity: str | None
-    is_script: bool  # Needed by: 0.17.0, whose keeper compares the command lines of scripts.
     path: list[str]
     files: dict[str, str]  # Keyed by module name.
 
 
-class Settings(TypedDict):
-    argv: list[str]
-    environment: dict[str, str]
-
-
-class _Named(TypedDict, total=False):
-    shared_as: str | None  # The `pool` argument, unless the process is isolated.
-    databases: str | None  # For a named pool, a digest of Django's databases, if known.
-
-
 class _RareRights(TypedDict, total=False):
-    """These keys are omitted unless used, so that other pools keep the family they had in 0.7.0."""
+    """These keys are omitted unless used. The rights are part of the family hash, which must stay the same across an upgrade."""
 
     home: list[str]
     ignore_chmod: bool
@@ -81,24 +68,18 @@ class Allowed(TypedDict):
     user_home: str
 
 
-class _Advises(TypedDict, total=False):
-    allowed: Allowed | None  # Not sent by 0.7.0.
-
-
-class SandboxPlan(_Advises):
+class SandboxPlan(TypedDict):
     flags: list[str]  # Extra flags for the interpreter's and the class's files. These may differ between users of one pool.
     env: list[str]
     code: list[str]  # The files and folders that the servers can import from.
+    allowed: Allowed
 
 
-class _Later(TypedDict, total=False):
-    sandbox: SandboxPlan  # The sandbox is part of the family, so older keepers never see this key.
-    grace_seconds: float
-    replay: str  # The replay command, to which a recording's path is appended.
-    warnings: str  # The user's ZHIT_WARNINGS. A user that omits this key does not understand `Warned`.
+class _Sandboxed(TypedDict, total=False):
+    sandbox: SandboxPlan
 
 
-class Plan(_Later, Settings, _Named):
+class Plan(_Sandboxed):
     recipe: Recipe
     origin: str | None  # The recipe's identity.
     django: dict[str, dict[str, str]] | None  # During Django tests, the databases by alias.
@@ -106,14 +87,20 @@ class Plan(_Later, Settings, _Named):
     flags: list[str]  # Flags for `zhit serve`.
     watch: list[str]
     is_isolated: bool
-    at_first: Settings  # Needed by: 0.17.0, whose keeper compares it for an isolated pool.
+    shared_as: str | None  # The `pool` argument, unless the process is isolated.
+    databases: str | None  # For a named pool, a digest of Django's databases, if known.
+    argv: list[str]
+    environment: dict[str, str]
     directory: str
     directory_id: list[int] | None
     path: list[str]  # `sys.path`.
     socket: str  # The name of the socket that callers open Hits on.
     program: str  # The path to the zhit executable.
     server: list[str]  # The command that starts a server.
+    replay: str  # The replay command, to which a recording's path is appended.
     start_seconds: float
+    grace_seconds: float
+    warnings: str  # The user's ZHIT_WARNINGS.
 
 
 # From a user to the keeper
@@ -250,7 +237,7 @@ class Blocked(TypedDict):
 
 
 class _Noted(TypedDict, total=False):
-    home: str | None  # The host's runtime directory. zhit 0.5.0 does not report it.
+    home: str | None  # The host's runtime directory.
     reason: str  # Shown by `zhit ping`.
 
 
@@ -278,12 +265,11 @@ ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned, Want
 # Between the keeper and a server
 
 
-class _Follows(TypedDict, total=False):
-    follows_teardown: Literal[True]  # Present if the keeper understands `Teardown`.
-    follows_sigint: Literal[True]  # The same for `OwnSigint`.
+class _Advises(TypedDict, total=False):
+    allowed: Allowed  # Only in a sandbox.
 
 
-class ToServer(_Follows, _Advises):
+class ToServer(_Advises):
     """The only message sent to a server. Outside a sandbox, it contains the whole `Plan`.
 
     It carries the file from `Arguments` if `setup_args` is empty, and then, outside a sandbox, the descriptor from `Stdout`."""
@@ -294,6 +280,9 @@ class ToServer(_Follows, _Advises):
     path: list[str]
     argv: list[str]
     key: str
+    # Needed by: 0.18.0, which sends `Teardown` and `OwnSigint` only if these keys are present.
+    follows_teardown: Literal[True]
+    follows_sigint: Literal[True]
 
 
 @final

@@ -60,7 +60,7 @@ class SandboxedServer(Server):
             "key": key,
             "follows_teardown": True,
             "follows_sigint": True,
-            "allowed": plan["sandbox"].get("allowed"),
+            "allowed": plan["sandbox"]["allowed"],
         }
 
     def receive(self, takes_file: bool = False) -> list[FromServer] | None:

@@ -36,16 +36,6 @@ KILLED_BY_SIGSYS = (
 # A server's subprocess inherits these variables. They describe the outer pool, not one that the subprocess starts.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
-# Flags that older versions of zhit lack, each mapped to the name of its Python argument.
-_LATER_FLAGS = {
-    "--preload": "preload",
-    "--min-processes": "min_processes",
-    "--kill-memory": "kill_memory",
-    "--sandbox": "sandbox",
-    "--allow-home": "home",
-    "--ignore-chmod": "ignore_chmod",
-}
-
 
 class Service:
     """One run of `zhit serve`. It shuts down when its stdin closes, which also happens if the keeper is killed."""
@@ -60,7 +50,6 @@ class Service:
         self._environment.update(folders.variables_for(folder))
         if plan.get("sandbox"):
             self._environment = {**folders.variables_for_sandbox(folder), **self._environment}
-        self._check_flags(plan["flags"])
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
         self.address = os.path.join(folder, plan["socket"])
         self.notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -84,12 +73,6 @@ class Service:
         )
         self._copier = threading.Thread(target=self._copy, args=(self.process.stdout, output), daemon=True)
         self._copier.start()
-
-    def _check_flags(self, flags: list[str]) -> None:
-        for flag in flags:
-            with contextlib.suppress(subprocess.TimeoutExpired):  # On a timeout, let the start reveal whether zhit knows the flag.
-                if (name := flag.partition("=")[0]) in _LATER_FLAGS and name.encode() not in self._run("serve", "--help"):
-                    raise OSError(f"cannot use {_LATER_FLAGS[name]}: {self._program} is too old to enforce it; upgrade it")
 
     def remove_sockets(self, home: str) -> None:
         """Removes the sockets that a killed listener leaves behind; the broker removes the worker's. Call this after the process exits."""

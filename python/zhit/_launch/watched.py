@@ -89,7 +89,7 @@ class WatchedLink(_Watched, HitLink):
         except OSError as error:
             raise RuntimeError(f"cannot stop the job: cannot tell zhit serve (pid {self._serves['pid']}): {error}") from error
         if is_refused:
-            raise RuntimeError(f"cannot stop the job: the program zhit of this pool (pid {self._serves['pid']}) is too old; upgrade it")
+            raise RuntimeError(f"cannot stop the job: zhit serve (pid {self._serves['pid']}) refused the request; call stop_job again")
         return True
 
     def close(self) -> None:

@@ -39,9 +39,9 @@ class Process:
     started = 0.0
 
 
-def remember(allowed: Mapping[str, Any] | None) -> None:
-    """Call this when a sandboxed server starts. `allowed` is None if the keeper is from 0.7.0, which does not send it."""
-    Process.allowed, Process.home, Process.started = allowed or Process.allowed, os.getcwd(), time.time()
+def remember(allowed: Mapping[str, Any]) -> None:
+    """Call this when a sandboxed server starts."""
+    Process.allowed, Process.home, Process.started = allowed, os.getcwd(), time.time()
     Process.files = {path: _identity(path) for path in (*Process.allowed["read"], *Process.allowed["write"])}
 
 

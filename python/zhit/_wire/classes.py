@@ -21,8 +21,7 @@ NATIVE = "native:"  # The prefix of a C server's handle and error names.
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
 _CO_COROUTINE = 0x80  # Same value as `inspect.CO_COROUTINE`.
-# Needed by: programs written for 0.7.0, which always imported these modules. They may receive exceptions and values from them without an
-# import of their own.
+# A program may receive exceptions and values from these standard modules without importing them itself.
 _ON_DEMAND = {
     *("_hashlib", "_lzma", "_queue", "compression.zstd", "_zstd", "dataclasses", "dis", "inspect", "ipaddress", "locale", "pathlib"),
     *("pathlib._abc", "pkgutil", "queue", "shutil", "ssl", "subprocess", "urllib.parse", "zlib"),

@@ -39,7 +39,7 @@ def without_annotations(function: FunctionType) -> FunctionType:
 def complete_function(function: FunctionType, slots: dict[str, Any], is_local: mentions.IsLocal) -> None:
     """Updates the attributes that cloudpickle will set on the copy.
 
-    Needed by: programs written for 0.13.0, which ran without these additions. So none may copy more of the script, or fail to load."""
+    Most functions run without these additions, so none may copy more of the script or fail to load."""
     parameters = getattr(function, "__type_params__", ())
     if parameters and not any(deferred.copies_classes(each, is_local) for each in parameters):
         slots["__type_params__"] = parameters
@@ -152,8 +152,8 @@ def complete_enum(cls: Any, members: dict[str, object], state: Any, fill: Any) -
         if contents != members:
             members["__new__"] = symbols.Call(portable.member_maker, ([(members[name], contents[name]) for name in named],))
 
-    # Needed by: programs written for 0.13.0, which left all attributes out. Those that came later may be caches that belong to this
-    # process, and values that aren't plain might not load in the server.
+    # Copy only the plain attributes that a constructor sets. Those that were added later may be caches that belong to this process, and
+    # other values might not load in the server.
     constructed = _named_by_constructors(cls).difference(_OF_EVERY_MEMBER)
     attributes = {
         name: own

@@ -1,8 +1,7 @@
 """Pickles a value that only *mentions* the script's classes and functions, such as a class's annotation, without copying them.
 
-Needed by: programs written for 0.13.0, which sent no such values. A class that travelled only because of a mention would bring the globals
-of its methods along, secrets included. Its modules might not load in a sandbox, and the server would keep that early copy even after the
-caller had changed the class.
+A class that travelled only because of a mention would bring the globals of its methods along, secrets included. Its modules might not load
+in a sandbox, and the server would keep that early copy even after the caller had changed the class.
 
 Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 

@@ -230,7 +230,7 @@ class _Pickler(pickle.Pickler):
         self._order_sensitive: set[type] = set()  # The classes that may depend on the memory order of their arrays.
         self._is_plain = True  # True until we see an object of such a class.
         self.refer = stream.encoder.refer
-        self.has_short_tuples = False  # Whether the receiver knows `_tuple`, which 0.12.0 does not.
+        self.has_short_tuples = False  # Whether to use `_tuple`. Only bare pickles do, so that other replies still match their recordings.
         self.sends_keys = False  # Whether a Manager's proxy is sent with that Manager's authkey.
         self.sender: Sender | None = None  # Only set in the caller.
         self.has_handles = True  # Whether error messages may suggest `handles`.

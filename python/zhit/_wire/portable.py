@@ -52,7 +52,7 @@ def mentioned(module: str, qualname: str, key: str | None) -> Any:
         advice = "name it in your code, move it into a module, or pass import_script=True to an Executor"
         raise TypeError(f"cannot call {qualname}: only an annotation names it, so it was not copied to the server; {advice}")
 
-    copied = filter(is_meant, reversed([*copies.BY_KEY.values(), *vars(copies).get("SYMBOLS", {}).values()]))
+    copied = filter(is_meant, reversed([*copies.BY_KEY.values(), *copies.SYMBOLS.values()]))
     if (found := next(copied, None)) is not None:
         return found
     if (found := copies.classes.find(f"{module.replace('__mp_main__', '__main__')}:{qualname}")) is not None:
@@ -97,8 +97,8 @@ def try_import(name: str) -> Any:
 
 
 def remember(key: str, symbol: object, limit: int) -> Any:
-    """Returns the first symbol that arrived with this key. A 0.13.0 server lacks the table."""
-    symbols = vars(__import__("sys").modules["zhit.copies"]).setdefault("SYMBOLS", {})
+    """Returns the first symbol that arrived with this key."""
+    symbols = __import__("sys").modules["zhit.copies"].SYMBOLS
     symbol = symbols[key] = symbols.pop(key, symbol)
     if len(symbols) > limit:
         del symbols[next(iter(symbols))]

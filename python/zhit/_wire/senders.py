@@ -88,7 +88,7 @@ class Sender:
             return NotImplemented
         try:
             _pickler_class()
-        except ImportError:  # Needed by: `in_process` pools without cloudpickle, which find the symbol by its name.
+        except ImportError:  # An `in_process` pool works without cloudpickle, because it finds the symbol by its name.
             return NotImplemented
         with self._own_lock():
             return _receive, (None, self._copy(symbol).data)
@@ -189,7 +189,7 @@ def _pickler_class() -> Any:
             return not _Module(function.__globals__).is_importable()
 
         def has_symbol(self, symbol: Any) -> bool:
-            # Needed by: programs written for 0.13.0 whose servers stop running the script before it defines the type variable.
+            # Don't rely on the script for a type variable: a server may stop running the script before it defines one.
             return bool(super().has_symbol(symbol)) if type(symbol) is TypeVar else self._sender.has_symbol(symbol)
 
         def reducer_override(self, value: Any) -> Any:

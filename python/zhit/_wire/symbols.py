@@ -85,7 +85,7 @@ class Copier:
             return f"type {head} = {self._deferred(symbol, 'value', parts)}\nresult = {name}"
         names["kind"], (names["arguments"], names["options"]) = type(symbol), _arguments_of(symbol)
         source = f"result = kind({name!r}, *arguments, **options)"
-        # Needed by: programs written for 0.13.0, which left the default out. It must neither copy a class nor fail the job.
+        # Most jobs never read the default, so it must neither copy a class nor fail the job.
         default = mentions.pickled(symbol.__default__, self._is_local) if _has_default(symbol) else None
         if not default or default.names_script():
             return source

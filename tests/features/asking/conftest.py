@@ -34,8 +34,6 @@ class Cluster:
         before = self.servers(host)
         place = ["--layout", "cluster.yaml", "--host", host]
         words = ["--pool", pool, "--processes", str(processes), *flags, "--server", "--", self.server]
-        if self.worker_program != "zhit":  # A released worker does not tell its servers about its layout.
-            env = {"ZHIT_LAYOUT": "cluster.yaml", **(env or {})}
         self.site.start(self.worker_program, *place, "worker", *words, log=host, env=env)
         self.site.run("zhit", *place, "ping", host, "--pool", pool, "--wait-ready", f"{PATIENCE}s", seconds=2 * PATIENCE)
         eventually("all servers have started", lambda: len(self.servers(host) - before) == processes)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.needs("dotnet")
 
 RUNTIMES = ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])]
 
-# Refuses `all` as the libraries of 0.17.0 do.
+# Refuses `all` as a server with an older library does.
 OLD_SERVER = """
 import server
 server.serve(list, lambda state, request: b'{"error":{"classes":["builtins:ValueError"],"message":"unknown request"}}\\n')

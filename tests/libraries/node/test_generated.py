@@ -84,7 +84,7 @@ def test_a_server_with_the_headers_of_the_previous_release_gives_the_same_module
     server = fixtures.c(FILES / "native.cpp", "-iquote", str(headers))
     flags = ("--local", "--methods", "--format", "typescript", "--interface", "Native")
     assert site.run("zhit", "client", *flags, "--", server) == (site.folder / "native.mts").read_text()
-    site.run("node", "native.test.mjs", env={"ADDRESS": serve(site, "old", server), "IS_OLD": "1"})
+    site.run("node", "native.test.mjs", env={"ADDRESS": serve(site, "old", server)})
 
 
 def test_a_cpp_server_refuses_flags_whose_bits_have_changed(site):

@@ -1,5 +1,6 @@
 /** The calls of one block of {@link Builder#later}, which travel as the request `all`, and their results. Its lock guards it. */
 private static final class Plan {
+    // Servers with an older library still run (docs/compatibility.md), but they refuse `all`.
     private static final String OUTDATED =
             "cannot run later: the server does not know the request `all`; upgrade its library to zhit 0.18.0 or newer";
 

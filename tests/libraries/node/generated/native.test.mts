@@ -1,4 +1,4 @@
-// Calls native.cpp at $ADDRESS. With $IS_OLD, it was built with the headers of the previous release.
+// Calls native.cpp at $ADDRESS.
 
 import assert from "node:assert/strict";
 import { PassThrough, Readable } from "node:stream";
@@ -100,16 +100,13 @@ test("a later web request restores a typed handle", async () => {
 });
 
 test("later returns typed placeholders", async () => {
-  const run = Instance.later(address, [], {}, (later) => {
+  const [corners, count, floats] = await Instance.later(address, [], {}, (later) => {
     const native = Native.later(later);
     const shape = native.shape();
     // @ts-expect-error
     native.copy;
     return [shape.corners(), native.count({ shapes: [shape] }), native.floats({ value: { a: [1] } })] as const;
   });
-  // Needed by: 0.17.0, which does not know the request `all`.
-  if (process.env["IS_OLD"]) return assert.rejects(run, /upgrade its library/);
-  const [corners, count, floats] = await run;
   assert.equal(corners.get() + count.get(), 5);
   assert.deepEqual(floats.get(), { a: Float32Array.of(1) });
 });
