@@ -28,7 +28,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.append(str(ROOT / "examples/clients"))
+sys.path.append(str(ROOT / "libraries/python"))
 
 from zhit import Hit
 

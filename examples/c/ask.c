@@ -1,5 +1,5 @@
 /* A client in C: opens a Hit, and sends each argument after the socket as a request.
-   cc examples/c/ask.c -pthread -o ask && ./ask tcl.sock 'set x 20' 'incr x' */
+   cc -Ilibraries/c examples/c/ask.c -pthread -o ask && ./ask tcl.sock 'set x 20' 'incr x' */
 #include "zhit.h"
 
 int main(int count, char **words) {

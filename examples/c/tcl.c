@@ -2,7 +2,8 @@
    reply is its result. If a request has a 0 byte, the script finds the bytes after it in $data.
    Replies are UTF-8. To return binary data, a script uses `binary encode base64`.
 
-   cc -I/usr/include/tcl examples/c/tcl.c -ltcl -pthread -o tcl && zhit serve --listen tcl.sock --slots 16 -- ./tcl */
+   cc -I/usr/include/tcl -Ilibraries/c examples/c/tcl.c -ltcl -pthread -o tcl
+   zhit serve --listen tcl.sock --slots 16 -- ./tcl */
 #include <tcl.h>
 
 #include "zhit.h"

@@ -2,7 +2,7 @@
    libc has one time zone for the whole process, so the threads share a mutex. It never frees the memory of setenv(3), so zhit replaces
    the server after 10,000 Hits.
 
-   cc examples/c/zones.c -pthread -o zones && zhit serve --listen zones.sock --slots 8 --max-hits 10000 -- ./zones */
+   cc -Ilibraries/c examples/c/zones.c -pthread -o zones && zhit serve --listen zones.sock --slots 8 --max-hits 10000 -- ./zones */
 #define _GNU_SOURCE
 #include <time.h>
 

@@ -1,5 +1,5 @@
 /* Prints the step of the histogram in which zhit.h counts each of these times, in microseconds. */
-#include "../../examples/c/zhit.h"
+#include "../../libraries/c/zhit.h"
 
 int main(int count, char **words) {
     for (int word = 1; word < count; word++) {

@@ -123,8 +123,6 @@ fn a_guide_links_to_each_target_once() {
 
 #[test]
 fn each_index_links_to_everything_in_its_folder() {
-    // The examples' index mentions these old paths without linking to them.
-    let is_old = |name: &str| ["clients", "server.py"].contains(&name);
     for folder in ["docs", "examples"] {
         let index = fs::read_to_string(root().join(folder).join("README.md")).expect("an index");
         let links = links(&index);
@@ -132,7 +130,7 @@ fn each_index_links_to_everything_in_its_folder() {
             let path = entry.expect(folder).path();
             let name = path.file_name().expect("a name").to_string_lossy();
             let is_wanted = path.is_dir() || is_markdown(&path);
-            if is_wanted && name != "README.md" && !is_old(&name) && !GENERATED.contains(&&*name) {
+            if is_wanted && name != "README.md" && !GENERATED.contains(&&*name) {
                 let is_linked = links.iter().any(|link| link.split('/').next() == Some(&name));
                 assert!(is_linked, "{folder}/README.md has no link to {name}");
             }

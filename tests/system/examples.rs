@@ -85,7 +85,8 @@ const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
     until grep -m1 '3 slots: 3 idle' shown >&3; do :; done";
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
 /// Creates a server that adds numbers (under both names that the examples use), a caller and a layout.
-const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp examples/clients/zhit.py client.py
+const PROJECT: &str = "cp libraries/python/server.py app.py; cp app.py pdf-server
+    cp libraries/python/zhit.py client.py
     echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > web.py
     echo '{cluster: default, pools: {pdf: {handler: {server: [./pdf-server]}, listen: pdf.sock}}}' > new.yaml";
 const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 web.py";
@@ -440,7 +441,7 @@ fn serves_as_its_layout_says(pool: &str) {
     // Replace alpha's key with a newly generated one.
     let script = format!(
         "sed \"/alpha:/s/key: [a-z0-9]*/key: $(zhit keygen)/\" examples.yaml > layout.yaml
-        ln -s examples/server.py server; ln -s server pdf-server
+        ln -s libraries/python/server.py server; ln -s server pdf-server
         export ZHIT_LAYOUT=layout.yaml
         zhit --cluster {cluster} worker --pool {pool} &
         zhit --cluster {cluster} client --wait 20s --pool {pool} {requests}"

@@ -17,7 +17,7 @@ use rustix::process::Signal;
 use support::host::{Ended, Host, Process, Start};
 use support::site::{compile, server};
 
-use self::programs::{CLIENTS, assert_reports, command, example};
+use self::programs::{CLIENTS, assert_reports, command, example, in_repository};
 use crate::{named, test};
 
 /// Generates the keys. That takes seconds, so all tests share them.
@@ -206,25 +206,25 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     remote.stop();
 }
 
-/// Each caller prints the reply and its Hit's key. Its arguments are the clients' directory, the address and the
+/// Each caller prints the reply and its Hit's key. Its arguments are the folder libraries/, the address and the
 /// session's key, which is empty at first.
 const CALLERS: [(&str, &str, &str); 3] = [
     (
         "python3",
         "-c",
-        "import sys; sys.path.insert(0, sys.argv[1]); from zhit import Hit
+        "import sys; sys.path.insert(0, sys.argv[1] + '/python'); from zhit import Hit
 with Hit(sys.argv[2], ttl='1m', hit=sys.argv[3] or None) as hit: print(hit.ask(b't').decode(), hit.key)",
     ),
     (
         "php",
         "-r",
-        "require $argv[1] . '/zhit.php'; $hit = new Hit($argv[2], ttl: '1m', hit: $argv[3] ?: null);
+        "require $argv[1] . '/php/zhit.php'; $hit = new Hit($argv[2], ttl: '1m', hit: $argv[3] ?: null);
             echo $hit->ask('t'), ' ', $hit->key;",
     ),
     (
         "node",
         "-e",
-        "import(process.argv[1] + '/zhit.mjs').then(async ({ Hit }) => {
+        "import(process.argv[1] + '/node/zhit.mjs').then(async ({ Hit }) => {
             const hit = new Hit(process.argv[2], { ttl: '1m', hit: process.argv[3] || undefined });
             console.log(`${await hit.ask('t')} ${hit.key}`); await hit.close(); })",
     ),
@@ -235,7 +235,7 @@ fn callers_in_three_languages_share_a_session() {
     let address = format!("tcp://127.0.0.1:{}", remote.listen(&["--insecure"]));
     let (mut session, mut thread) = (String::new(), None);
     for ((program, flag, script), request) in CALLERS.into_iter().zip(1..) {
-        let words = [flag, script, &example("clients"), &address, &session];
+        let words = [flag, script, &in_repository("libraries"), &address, &session];
         let output = remote.host.run_program(program, &words).run().code(0).text();
         let [_, number, _, count, key] = output.split_whitespace().collect::<Vec<_>>()[..] else {
             panic!("a reply and a key, not {output}")
@@ -247,11 +247,11 @@ fn callers_in_three_languages_share_a_session() {
     remote.stop();
 }
 
-/// Copies a file from examples/ into `directory`, which is created if necessary.
+/// Copies a file of the repository into `directory`, which is created if necessary.
 fn install(source: &str, directory: &Path) {
     fs::create_dir_all(directory).expect("a directory");
     let name = Path::new(source).file_name().expect("a name");
-    fs::copy(example(source), directory.join(name)).expect("a copy");
+    fs::copy(in_repository(source), directory.join(name)).expect("a copy");
 }
 
 fn the_iis_example_tells_its_errors_apart() {
@@ -265,8 +265,8 @@ fn the_iis_example_tells_its_errors_apart() {
     let waiting = remote.listen_as("host", &["--pool", "absent", "--wait", "1h"]);
     let (_socket, dead) = dead();
     let site: PathBuf = remote.host.room().join("site");
-    install("iis/count.ashx", &site);
-    install("clients/Zhit.cs", &site.join("App_Code"));
+    install("examples/iis/count.ashx", &site);
+    install("libraries/dotnet/Zhit.cs", &site.join("App_Code"));
     for directory in ["bin", "App_Data"] {
         fs::create_dir(site.join(directory)).expect("a directory");
     }

@@ -1,5 +1,5 @@
 /* A client for c_client.rs. Arguments: the socket, and nothing, `threads`, or a label and a wait. */
-#include "../../../examples/c/zhit.h"
+#include "../../../libraries/c/zhit.h"
 
 static void ask(zhit_client *client, const char *request) {
     zhit_answer answer = zhit_ask(client, request, strlen(request));

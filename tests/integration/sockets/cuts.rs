@@ -97,7 +97,7 @@ fn a_client_notices_a_truncated_reply() {
 
 /// Cuts the replies after each multiple of `step` bytes.
 fn cut_replies(step: usize) {
-    let program = compile("cc", "examples/c/ask.c", &[]);
+    let program = compile("cc", "examples/c/ask.c", &["-Ilibraries/c"]);
     let lines = ["parts\n", "failed: as you asked\n", "parts\n"];
     on_each_route(|host, path, _| {
         let entrance_path = host.room().join("entrance");

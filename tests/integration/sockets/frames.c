@@ -1,5 +1,5 @@
 /* The server for frames.rs. It adds 40 to a digit. */
-#include "../../../examples/c/zhit.h"
+#include "../../../libraries/c/zhit.h"
 
 static void call(void *state, zhit_hit *hit) {
     const char *text = zhit_read_all(hit, 0);

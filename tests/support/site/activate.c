@@ -1,7 +1,7 @@
 /* Starts a program with a listening socket, like a socket unit of systemd.
    Usage: activate PATH passed|closed PROGRAM ARGUMENT...
    With `closed`, the program does not get the socket, although its environment says so. */
-#include "../../../examples/c/zhit.h"
+#include "../../../libraries/c/zhit.h"
 
 int main(int count, char **words) {
     char pid[24];

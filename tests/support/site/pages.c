@@ -1,5 +1,5 @@
 /* Plays a web server that handles COUNT pages at once. Each page has its own Hit. Usage: pages SOCKET COUNT */
-#include "../../../examples/c/zhit.h"
+#include "../../../libraries/c/zhit.h"
 
 #define BYTES 1000000
 

@@ -1,5 +1,5 @@
 /* A server for tests. The first byte of a request selects what it does. */
-#include "../../../examples/c/zhit.h"
+#include "../../../libraries/c/zhit.h"
 
 #include <signal.h>
 #include <sys/syscall.h>

@@ -18,7 +18,7 @@ pub(super) const CLIENTS: [(&str, &str, &str); 6] = [
 
 const DOTNET_LIBRARY: &str = "libraries/dotnet/Zhit.cs";
 
-fn in_repository(path: &str) -> String {
+pub(super) fn in_repository(path: &str) -> String {
     format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))
 }
 

@@ -1,6 +1,6 @@
 /* The storm's server in C, to which workers lend connections. request.rs describes the requests, and verdict.rs the notes.
    Arguments: the directory for the notes, and how to cheat (cheats.rs). */
-#include "../../../../examples/c/zhit.h"
+#include "../../../../libraries/c/zhit.h"
 
 #include <signal.h>
 #include <sys/mman.h>

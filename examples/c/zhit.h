@@ -1,1 +1,0 @@
-../../libraries/c/zhit.h

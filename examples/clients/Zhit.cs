@@ -1,1 +1,0 @@
-../../libraries/dotnet/Zhit.cs

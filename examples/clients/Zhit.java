@@ -1,1 +1,0 @@
-../../libraries/java/Zhit.java

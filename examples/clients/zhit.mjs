@@ -1,1 +1,0 @@
-../../libraries/node/zhit.mjs

@@ -1,1 +1,0 @@
-../../libraries/php/zhit.php

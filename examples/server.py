@@ -1,1 +1,0 @@
-../libraries/python/server.py
