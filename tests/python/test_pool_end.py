@@ -13,7 +13,7 @@ from support import PATIENCE, equal, eventually, limits
 pytestmark = pytest.mark.modes("program", "gevent", "eventlet")
 
 WORK = """
-import os, threading, time
+import os, time
 
 def wait_for(name):
     while not os.path.exists(name):
@@ -25,7 +25,8 @@ class Work:
     def hang(self):
         try:
             print("hangs", flush=True)
-            threading.Event().wait()
+            while True:  # Free-threaded CPython can miss a SIGINT in Event().wait().
+                time.sleep(0.01)
         finally:
             print("finally")
     @classmethod
