@@ -1,5 +1,5 @@
 //! The state machine of a slot. The slot's thread feeds it messages and handler events, and performs the [`Action`]s
-//! that it returns.
+//! that it returns, in the order that [`turn`] defines.
 //!
 //! A slot serves one [`Hit`] at a time. See "Hits" in core/src/slot/README.md.
 
@@ -23,6 +23,7 @@ pub mod connection;
 mod hit;
 mod invariants;
 mod registration;
+pub mod turn;
 
 pub use hit::{End, Hit, NextHandler, PassedClient, Reply, RequestProgress, Resume, Running};
 use registration::Registration;

@@ -1,7 +1,8 @@
 //! The thread of a slot. All requests of a Hit run on it, and only it uses the slot's sockets.
 //!
 //! The decisions are made in `zhit_core::slot`: by `Slot` and `Hit` for the protocol, by `Admission` for leases and
-//! offers, and by `CallerConnection` for a caller's connection. The files here carry them out.
+//! offers, by `CallerConnection` for a caller's connection, and by `SlotLoop` for the order of the steps. The files
+//! here carry them out.
 
 mod broker_link;
 mod caller_io;

@@ -17,10 +17,10 @@ mod departures;
 mod hits;
 mod leadership;
 mod queues;
-mod resources;
 mod scale;
 mod search;
 mod seeds;
+mod slot_thread;
 mod streams;
 
 fn main() -> std::process::ExitCode {

@@ -1,7 +1,7 @@
 //! Decides whether a slot accepts, postpones, declines or refuses a lease, and when it offers itself to the listener
 //! whose caller it served last (rule O7).
 //!
-//! The slot's thread withdraws offers itself, because it must first take any connection that has already arrived.
+//! The [loop](super::turn) withdraws offers itself, because it must first take any connection that has already arrived.
 
 use super::connection::Reserved;
 use super::{Action, Slot};
@@ -13,9 +13,6 @@ use crate::protocol::{HitKey, Message, Moment};
 pub trait Resources {
     /// False while too many earlier callers are still reading their last replies.
     fn has_room(&self) -> bool;
-
-    /// Whether the slot holds a caller's connection.
-    fn has_caller(&self) -> bool;
 
     /// Whether a server would take a Hit now, or the handler needs no server.
     fn can_serve(&self) -> bool;
@@ -107,18 +104,19 @@ impl Admission {
     }
 
     /// Handles OPEN from the broker. The slot accepts a new Hit only once it has what the Hit needs, because until then
-    /// the broker can still choose another slot.
+    /// the broker can still choose another slot. `has_caller` says whether the slot holds a caller's connection.
     pub fn on_open(
         &mut self,
         now: Moment,
         open: Open,
+        has_caller: bool,
         slot: &mut Slot,
         resources: &mut impl Resources,
         out: &mut Vec<Action>,
     ) -> LeaseDecision {
         if !slot.would_accept(&open) {
             // A caller that took the slot's offer may still be waiting for its server.
-            if !resources.has_caller() {
+            if !has_caller {
                 resources.cancel_reservation();
             }
             if slot.open_hit(open.hit).is_none() {

@@ -1,17 +1,21 @@
 //! Moves a caller's connection between the listener, the slot and the server, as directed by
-//! [`CallerConnection`](zhit_core::slot::connection::CallerConnection).
+//! [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and the slot's [loop](zhit_core::slot::turn).
 
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::lender::LoanEnd;
-use zhit_core::protocol::{HitKey, SocketFraming, Timing};
+use zhit_core::protocol::{HitKey, Message, Moment, SocketFraming};
+use zhit_core::slot::admission::WorkerCondition;
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
-use zhit_core::slot::{Hit, PassedClient, Resume};
+use zhit_core::slot::turn::LoopIo;
+use zhit_core::slot::{Hit, PassedClient, Resume, Slot};
 
+use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
 use super::runner::HandlerRunner;
@@ -22,32 +26,22 @@ use crate::sockets::handover::{self, Handover};
 use crate::worker::journal::HitClient;
 use crate::worker::server::Loan;
 use crate::worker::server::loan::{Answered, Returned};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 
 /// The places other than the slot's thread where a caller's connection can be.
 pub(super) struct CallerIo {
+    pub(super) worker: Arc<WorkerShared>,
     /// Passes the connection on to the server.
     pub(super) runner: HandlerRunner,
     /// Returns the connection to the listener.
     pub(super) listener: ListenerLink,
     /// Callers whose Hits have ended.
     pub(super) leaving: LeavingClients,
-    pub(super) timing: Timing,
+    /// Includes the inbox, where the connection arrives.
+    pub(super) direct: DirectSockets,
 }
 
 impl CallerIo {
-    /// Releases a served caller whose Hit is over. The slot can serve others while this caller reads its last reply.
-    pub(super) fn release(&mut self, mut served: ServedCaller) {
-        // The caller knows that the Hit is over, so mark it as begun to keep the connection from going to another slot.
-        served.begin();
-        match (served.journal.take(), &mut self.runner.journal) {
-            (Some(journal), _) => journal.end(served.caller.reason()),
-            (None, Some(journal)) => journal.on_caller_end(served.caller.reason()),
-            (None, None) => {}
-        }
-        self.listener.add_end(served.session.key(), served.closed);
-        self.leaving.keep(served.caller.leave(clock::now()));
-    }
-
     /// Ends the loan of a finished Hit, and closes the caller's connection.
     pub(super) fn drop_loan(&mut self, loan: <Self as Io>::Loan) {
         let (mut returned, server) = loan.0.take_back(clock::now());
@@ -110,7 +104,7 @@ impl Io for CallerIo {
     }
 
     fn serve(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> ServedCaller {
-        let mut served = ServedCaller::new(clock::now(), connection, &handover, self.timing, hit);
+        let mut served = ServedCaller::new(clock::now(), connection, &handover, self.worker.fixed.timing, hit);
         served.caller.limit_uploads(self.runner.limit(hit.timeout()));
         served
     }
@@ -145,7 +139,7 @@ impl Io for CallerIo {
     }
 
     fn serve_after_loan(&mut self, hit: &Hit, (returned, handover): Self::Returned) -> ServedCaller {
-        let mut served = ServedCaller::after_loan(clock::now(), returned, &handover, self.timing, hit);
+        let mut served = ServedCaller::after_loan(clock::now(), returned, &handover, self.worker.fixed.timing, hit);
         served.caller.limit_uploads(self.runner.limit(hit.timeout()));
         served
     }
@@ -185,6 +179,72 @@ impl Io for CallerIo {
                 served.is_all_taken() && handler.give_up_search(hand_back)
             }
         }
+    }
+}
+
+impl LoopIo for CallerIo {
+    fn now(&self) -> Moment {
+        clock::now()
+    }
+
+    fn is_draining(&self) -> bool {
+        self.worker.has_order(ShutdownOrder::Drain)
+    }
+
+    fn is_grace_over(&self) -> bool {
+        self.worker.has_order(ShutdownOrder::Abandon)
+    }
+
+    fn worker_condition(&self, now: Moment) -> WorkerCondition {
+        if self.worker.host_drain.is_drained() {
+            WorkerCondition::Drained
+        } else if self.worker.may_offer(now) {
+            WorkerCondition::Healthy
+        } else {
+            WorkerCondition::Failing
+        }
+    }
+
+    fn take_connection(&mut self) -> Option<Self::Connection> {
+        self.direct.take_connection()
+    }
+
+    fn is_inbox_stuck(&self) -> bool {
+        self.direct.is_inbox_stuck()
+    }
+
+    fn close_inbox(&mut self) {
+        self.direct.close_inbox();
+    }
+
+    fn renew_inbox(&mut self, slot: &mut Slot) {
+        self.direct.renew_inbox();
+        slot.set_endpoints(self.direct.endpoints());
+    }
+
+    fn turn_caller(&mut self, served: &mut ServedCaller) -> (Vec<Message>, bool) {
+        let messages = served.turn(clock::now());
+        (messages, served.caller.is_over())
+    }
+
+    fn has_begun(served: &ServedCaller) -> bool {
+        served.has_begun()
+    }
+
+    fn begin_with_part(served: &mut ServedCaller) -> bool {
+        served.begin_with_part()
+    }
+
+    fn release(&mut self, mut served: ServedCaller) {
+        // The caller knows that the Hit is over, so mark it as begun to keep the connection from going to another slot.
+        served.begin();
+        match (served.journal.take(), &mut self.runner.journal) {
+            (Some(journal), _) => journal.end(served.caller.reason()),
+            (None, Some(journal)) => journal.on_caller_end(served.caller.reason()),
+            (None, None) => {}
+        }
+        self.listener.add_end(served.session.key(), served.closed);
+        self.leaving.keep(served.caller.leave(clock::now()));
     }
 }
 

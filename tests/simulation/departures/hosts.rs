@@ -5,16 +5,16 @@ use std::time::Duration;
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::health::{Crash, Health, HitResults};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
-use zhit_core::protocol::message::{Drain, Register, ServerState};
-use zhit_core::protocol::time::milliseconds;
+use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
+use zhit_core::protocol::time::{earliest, milliseconds};
 use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
-use zhit_core::slot::admission::{Admission, LeaseDecision};
+use zhit_core::slot::turn::{Task, Work};
 use zhit_core::slot::{self, End, Slot};
 use zhit_core::state::Step;
 
 use super::failing::GRACE;
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
-use crate::resources::HandlerCondition;
+use crate::slot_thread::{HandlerCondition, SlotThread};
 
 /// How long an idle worker takes to exit, which is the time for a few messages.
 const EXIT_TAKES: Duration = Duration::from_millis(12);
@@ -34,10 +34,9 @@ pub(super) enum Departure {
     Fails,
 }
 
-struct Thread {
+struct SlotNode {
     slot: Slot,
-    admission: Admission,
-    out: Vec<slot::Action>,
+    thread: SlotThread,
     works_until: Option<Moment>,
     results: HitResults,
     idle_since: Option<Moment>,
@@ -47,7 +46,7 @@ pub(super) struct Host {
     number: usize,
     /// `None` once the host is gone.
     broker: Option<Machine>,
-    threads: Vec<Thread>,
+    slots: Vec<SlotNode>,
     heartbeat: Register,
     heartbeat_at: Moment,
     needed_at: Moment,
@@ -85,10 +84,9 @@ impl Host {
             slots,
             ..Register::default()
         };
-        let thread = |number| Thread {
+        let node = |number| SlotNode {
             slot: Slot::new(registration(number), INTERVAL, LIVENESS),
-            admission: Admission::default(),
-            out: Vec::new(),
+            thread: SlotThread::default(),
             works_until: None,
             results: HitResults::default(),
             idle_since: None,
@@ -96,7 +94,7 @@ impl Host {
         Self {
             number,
             broker: Some(broker),
-            threads: (1..=slots).map(thread).collect(),
+            slots: (1..=slots).map(node).collect(),
             heartbeat: registration(0),
             heartbeat_at: START,
             needed_at: START,
@@ -120,7 +118,7 @@ impl Host {
 
     /// When the longest-idle slot became idle, whatever the state of the host.
     pub(super) fn unused_since(&self) -> Option<Moment> {
-        self.threads.iter().filter_map(|thread| thread.idle_since).min()
+        self.slots.iter().filter_map(|node| node.idle_since).min()
     }
 
     /// Whether the broker already knew that the worker is failing when it sent the leases that are arriving now.
@@ -152,9 +150,6 @@ impl Host {
         }
         self.heartbeat.draining = true;
         self.heartbeat_at = world.now;
-        for thread in &mut self.threads {
-            thread.slot.drain(world.now, &mut thread.out);
-        }
     }
 
     fn with_broker(&mut self, world: &mut World, event: impl FnOnce(&mut Machine, Moment, &mut Vec<Action>)) {
@@ -196,25 +191,9 @@ impl Host {
         });
     }
 
-    pub(super) fn on_slot_message(&mut self, now: Moment, number: usize, message: Message) {
+    pub(super) fn on_slot_message(&mut self, number: usize, message: Message) {
         if let Some(index) = number.checked_sub(1) {
-            let thread = &mut self.threads[index];
-            let mut handler = match self.heartbeat.server {
-                ServerState::NoProgram => HandlerCondition::ProgramIsMissing,
-                _ => HandlerCondition::Works,
-            };
-            match message {
-                Message::Open(open) => {
-                    let decision = thread
-                        .admission
-                        .on_open(now, open, &mut thread.slot, &mut handler, &mut thread.out);
-                    if decision == LeaseDecision::Declined {
-                        self.heartbeat_at = now;
-                    }
-                }
-                message => thread.slot.on_message(now, message, &mut thread.out),
-            }
-            thread.slot.check_invariants();
+            self.slots[index].thread.slot_loop.on_message(None, message);
         }
     }
 
@@ -231,62 +210,76 @@ impl Host {
                 .to_brokers
                 .push((self.number, Party::Thread(0), Message::Register(self.heartbeat.clone())));
         }
-        let is_out = self
-            .departure
-            .is_some_and(|(how, at)| how != Departure::Fails && now.since(at) > LEASE_TAKES);
-        for (number, thread) in (1..).zip(&mut self.threads) {
-            for action in &thread.out {
-                if let slot::Action::Record(Step::Leased { key, .. }) = action {
-                    world.leased.push(self.number);
-                    world.misplaced = world.misplaced.or(is_out.then_some((self.number, *key)));
-                }
-            }
-            thread.turn(world, &mut self.health, self.number, number);
+        for index in 0..self.slots.len() {
+            self.turn_slot(world, index);
         }
         let pause_ms = self.health.test_hit_pause().map(milliseconds);
         if self.departure.is_none() && pause_ms != self.heartbeat.processes.test_hit_pause_ms {
             self.heartbeat.processes.test_hit_pause_ms = pause_ms;
             self.heartbeat_at = now;
         }
-        if !self.heartbeat.draining || self.threads.iter().any(|thread| thread.idle_since.is_none()) {
+        if !self.heartbeat.draining || self.slots.iter().any(|node| node.idle_since.is_none()) {
             self.needed_at = now;
         } else if now.since(self.needed_at) > EXIT_TAKES {
             self.broker = None;
         }
     }
-}
 
-impl Thread {
-    fn turn(&mut self, world: &mut World, health: &mut Health, host: usize, number: usize) {
-        let now = world.now;
-        let mut report = |event| _ = health.on(now, event);
-        if self.works_until.take_if(|until| *until <= now).is_some() {
-            let hit = self.slot.hit().expect("a handler has a Hit");
-            let seq = hit.running().expect("a handler has a request").seq;
-            let crashes = world.crashes(host, hit.key(), seq);
-            let status = if crashes { Status::Exit(127) } else { Status::Ok };
-            world.crashed += u64::from(crashes);
-            self.results
-                .on_request_end(Some(status), crashes.then_some(Crash::New), &mut report);
-            hit.next_input();
-            hit.on_end(now, End::replied((status, String::new())), &mut self.out);
-            self.slot.flush(now, &mut self.out);
+    fn turn_slot(&mut self, world: &mut World, index: usize) {
+        let (now, host, node) = (world.now, self.number, &mut self.slots[index]);
+        let is_out = self
+            .departure
+            .is_some_and(|(how, at)| how != Departure::Fails && now.since(at) > LEASE_TAKES);
+        let mut report = |event| _ = self.health.on(now, event);
+        node.thread.io.is_draining = self.heartbeat.draining;
+        node.thread.io.handler = match self.heartbeat.server {
+            ServerState::NoProgram => HandlerCondition::ProgramIsMissing,
+            _ => HandlerCondition::Works,
+        };
+        let is_due = earliest(node.slot.next_deadline(), node.works_until).is_some_and(|at| at <= now);
+        let has_messages = !node.thread.slot_loop.is_idle();
+        if is_due || has_messages || self.heartbeat.draining {
+            node.thread.slot_loop.queue_turn();
         }
-        self.slot.on_tick(now, &mut self.out);
-        self.slot.check_invariants();
-        for action in self.out.drain(..) {
-            match action {
-                slot::Action::Send(message) => world.to_brokers.push((host, Party::Thread(number), message)),
-                slot::Action::Start { seq, .. } => {
-                    let key = self.slot.serving().expect("a request has a Hit").key;
+        while let Some(work) = node.thread.next_work(now, &mut node.slot) {
+            match work {
+                Work::Action(slot::Action::Send(message)) => {
+                    if matches!(&message, Message::Declined(one) if one.reason == DeclineReason::NoProgram) {
+                        self.heartbeat_at = now;
+                    }
+                    world.to_brokers.push((host, Party::Thread(index + 1), message));
+                }
+                Work::Action(slot::Action::Start { seq, .. }) => {
+                    let key = node.slot.serving().expect("a request has a Hit").key;
                     *world.runs.entry((key, seq)).or_default() += 1;
                     let takes = if world.crashes(host, key, seq) { 1..10 } else { 50..400 };
-                    self.works_until = Some(now + world.rng.millis(takes));
+                    node.works_until = Some(now + world.rng.millis(takes));
                 }
-                slot::Action::Record(Step::Ended(_)) => std::mem::take(&mut self.results).on_end(&mut report),
+                Work::Action(slot::Action::Record(Step::Leased { key, .. })) => {
+                    world.leased.push(host);
+                    world.misplaced = world.misplaced.or(is_out.then_some((host, key)));
+                }
+                Work::Action(slot::Action::Record(Step::Ended(_))) => {
+                    std::mem::take(&mut node.results).on_end(&mut report);
+                }
+                Work::Task(Task::TurnHandler) if node.works_until.take_if(|until| *until <= now).is_some() => {
+                    let hit = node.slot.hit().expect("a handler has a Hit");
+                    let seq = hit.running().expect("a handler has a request").seq;
+                    let crashes = world.crashes(host, hit.key(), seq);
+                    let status = if crashes { Status::Exit(127) } else { Status::Ok };
+                    world.crashed += u64::from(crashes);
+                    node.results
+                        .on_request_end(Some(status), crashes.then_some(Crash::New), &mut report);
+                    hit.next_input();
+                    hit.on_end(
+                        now,
+                        End::replied((status, String::new())),
+                        &mut node.thread.slot_loop.actions,
+                    );
+                }
                 _ => {}
             }
         }
-        self.idle_since = self.slot.serving().is_none().then(|| self.idle_since.unwrap_or(now));
+        node.idle_since = node.slot.serving().is_none().then(|| node.idle_since.unwrap_or(now));
     }
 }

@@ -131,7 +131,7 @@ pub(super) fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Li
         }
         match to {
             Party::Broker(other) => hosts[other].on_answer(world, host, message),
-            Party::Thread(number) => hosts[host].on_slot_message(now, number, message),
+            Party::Thread(number) => hosts[host].on_slot_message(number, message),
             Party::Listener(listener) => listeners[listener].on_message(world, host, message),
         }
     }

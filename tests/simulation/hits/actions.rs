@@ -6,21 +6,21 @@ use support::rng::Rng;
 use zhit_core::broker;
 use zhit_core::broker::EarlierState;
 use zhit_core::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
-use zhit_core::protocol::message::{DeclineReason, Open};
+use zhit_core::protocol::message::DeclineReason;
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::stream::BufferedData;
 use zhit_core::protocol::{Message, Moment, Peer, Status};
 use zhit_core::session::{Outbox, Outcome, Session};
-use zhit_core::slot::admission::{Admission, LeaseDecision};
-use zhit_core::slot::{Action, End, Slot};
+use zhit_core::slot::turn::{Task, Work};
+use zhit_core::slot::{Action, End};
 
 use super::handler::{Handler, Scale, Step};
 use super::nodes::{SlotNode, WorkerNode};
 use super::plan::{Freeze, Node, Process};
 use super::trace::hit_index;
 use super::world::{Event, World};
-use crate::resources::HandlerCondition;
-use crate::seeds::{BrokenPromise, Verdict, require};
+use crate::seeds::{Verdict, require};
+use crate::slot_thread::HandlerCondition;
 
 impl World {
     /// Calls the broker's state machine, and carries out its actions.
@@ -135,26 +135,39 @@ impl World {
         Ok(())
     }
 
-    /// Calls a slot's state machine, then lets its handler continue.
-    pub(crate) fn with_slot(&mut self, index: usize, act: impl FnOnce(&mut Slot, Moment, &mut Vec<Action>)) -> Verdict {
-        let now = self.now;
-        if !self.slots[index].is_alive {
+    /// Gives a slot a message from a direct connection, or from the broker if there is no peer.
+    pub(crate) fn slot_receives(&mut self, index: usize, from: Option<Peer>, message: Message) -> Verdict {
+        self.slots[index].thread.slot_loop.on_message(from, message);
+        self.turn_slot(index)
+    }
+
+    /// Runs a slot's loop until it waits.
+    pub(crate) fn turn_slot(&mut self, index: usize) -> Verdict {
+        let slot = &mut self.slots[index];
+        if !slot.is_alive {
             return Ok(());
         }
-        let mut out = Vec::new();
-        act(&mut self.slots[index].machine, now, &mut out);
-        loop {
-            self.slots[index].machine.check_invariants();
-            self.do_slot_actions(index, &mut out)?;
-            if self.run_handler(index, &mut out)? {
-                continue;
-            }
-            self.slots[index].machine.flush(now, &mut out);
-            if out.is_empty() {
-                break;
+        let worker = &self.workers[slot.worker];
+        slot.thread.io.is_draining = worker.is_draining;
+        slot.thread.io.handler = match worker.plan.server_fails {
+            Some((from, until)) if (from..until).contains(&self.now) => HandlerCondition::ServerIsDown,
+            _ => HandlerCondition::Works,
+        };
+        slot.thread.slot_loop.queue_turn();
+        while let SlotNode { thread, machine, .. } = &mut self.slots[index]
+            && let Some(work) = thread.next_work(self.now, machine)
+        {
+            match work {
+                Work::Action(action) => self.do_slot_action(index, action)?,
+                Work::Task(Task::AdoptCaller) => self.serve_caller(index)?,
+                Work::Task(Task::TurnHandler) => self.run_handler(index)?,
+                Work::Task(Task::TellListener) => self.offer_if_idle(index)?,
+                Work::Task(_) => {}
             }
         }
-        self.slots[index].machine.check_invariants();
+        while let Some(passed) = self.slots[index].thread.io.turned_away.pop() {
+            self.disconnect(passed.client);
+        }
         if self.is_sample()
             && let Some(hit) = self.slots[index].machine.hit()
         {
@@ -171,30 +184,30 @@ impl World {
         if has_left && is_idle(&self.slots[index]) {
             self.end_slot(index);
         }
-        self.offer_if_idle(index)
+        Ok(())
     }
 
-    /// Runs the handler until it waits. Returns whether it has ended.
-    fn run_handler(&mut self, index: usize, out: &mut Vec<Action>) -> Result<bool, BrokenPromise> {
+    /// Runs the handler until it waits or ends.
+    fn run_handler(&mut self, index: usize) -> Verdict {
         let now = self.now;
         let slot = &mut self.slots[index];
         let Some(mut handler) = slot.handler.take() else {
-            return Ok(false);
+            return Ok(());
         };
         let served = slot.machine.hit().expect("a handler runs without a Hit");
         match handler.step(now, served, &mut self.books)? {
             Step::Waits(at) => {
                 slot.handler = Some(handler);
                 self.wake_handler(index, at);
-                Ok(false)
             }
             Step::Ended(status, note) => {
                 self.books.ended(index, handler.hit, handler.seq, status, &note);
-                served.on_end(now, End::replied((status, note)), out);
+                served.on_end(now, End::replied((status, note)), &mut slot.thread.slot_loop.actions);
+                slot.thread.slot_loop.on_handler_moved(0);
                 self.note(|| format!("slot {index}: hit {} seq {} ended: {status}", handler.hit, handler.seq));
-                Ok(true)
             }
         }
+        Ok(())
     }
 
     fn wake_handler(&mut self, index: usize, at: Option<Moment>) {
@@ -204,56 +217,50 @@ impl World {
         }
     }
 
-    fn do_slot_actions(&mut self, index: usize, out: &mut Vec<Action>) -> Verdict {
-        while !out.is_empty() {
-            self.do_some_slot_actions(index, out)?;
-        }
-        Ok(())
-    }
-
-    fn do_some_slot_actions(&mut self, index: usize, out: &mut Vec<Action>) -> Verdict {
-        for action in std::mem::take(out) {
-            match action {
-                Action::Record(step) => {
-                    if let zhit_core::state::Step::Ended(_) = step {
-                        self.books.slot_ended_hit(index)?;
-                    }
-                    if let Some(file) = &self.slots[index].file {
-                        file.write(step);
-                    }
+    fn do_slot_action(&mut self, index: usize, action: Action) -> Verdict {
+        match action {
+            Action::Record(step) => {
+                match step {
+                    zhit_core::state::Step::Leased { .. } => self.slots[index].has_declined = false,
+                    zhit_core::state::Step::Ended(_) => self.books.slot_ended_hit(index)?,
+                    _ => {}
                 }
-                Action::Send(message) => {
-                    self.record_attachment(&message);
-                    self.slots[index].has_declined |=
-                        matches!(&message, Message::Declined(one) if one.reason == DeclineReason::Busy);
-                    if !self.send_to_broker(Node::Slot(index), &message)? {
-                        self.slots[index].machine.on_no_route(self.now);
-                    }
+                if let Some(file) = &self.slots[index].file {
+                    file.write(step);
                 }
-                Action::SendDirect(Peer::SAME_THREAD, message) => {
-                    if let Some(client) = self.client_in(index) {
-                        self.send_in_thread(client, false, &message)?;
-                    }
+            }
+            Action::Send(message) => {
+                self.record_attachment(&message);
+                self.slots[index].has_declined |=
+                    matches!(&message, Message::Declined(one) if one.reason == DeclineReason::Busy);
+                if !self.send_to_broker(Node::Slot(index), &message)? {
+                    self.slots[index].machine.on_no_route(self.now);
                 }
-                Action::SendDirect(peer, message) => {
-                    if !self.send_direct_from_slot(peer, &message)?
-                        && let Some(hit) = self.slots[index].machine.hit()
-                    {
-                        hit.on_direct_disconnected(peer);
-                    }
+            }
+            Action::SendDirect(Peer::SAME_THREAD, message) => {
+                if let Some(client) = self.client_in(index) {
+                    self.send_in_thread(client, false, &message)?;
                 }
-                Action::Start { seq, timeout } => self.start_handler(index, seq, timeout)?,
-                Action::Stop => {
-                    let now = self.now;
-                    self.note(|| format!("slot {index}: stop"));
-                    if let Some(handler) = &mut self.slots[index].handler {
-                        handler.stop(now);
-                    }
+            }
+            Action::SendDirect(peer, message) => {
+                if !self.send_direct_from_slot(peer, &message)?
+                    && let Some(hit) = self.slots[index].machine.hit()
+                {
+                    hit.on_direct_disconnected(peer);
                 }
-                Action::Expire => {}
-                Action::Retire | Action::Watch(_) | Action::SendToProcess(..) | Action::TurnAway => {
-                    unreachable!("the simulation has no co-processes, and clients name no process to watch")
+            }
+            Action::Start { seq, timeout } => self.start_handler(index, seq, timeout)?,
+            Action::Stop => {
+                let now = self.now;
+                self.note(|| format!("slot {index}: stop"));
+                if let Some(handler) = &mut self.slots[index].handler {
+                    handler.stop(now);
+                    self.wake_handler(index, Some(now));
                 }
+            }
+            Action::Expire => {}
+            Action::Retire | Action::Watch(_) | Action::SendToProcess(..) | Action::TurnAway => {
+                unreachable!("the simulation has no co-processes, and clients name no process to watch")
             }
         }
         Ok(())
@@ -278,6 +285,8 @@ impl World {
         let handler = Handler::new(self.now, hit, seq, timeout, scale, rng);
         let is_slow = self.plan.network.wire.is_some();
         self.slots[index].handler = Some(if is_slow { handler.echo() } else { handler });
+        // The handler's stage of this turn may be over.
+        self.wake_handler(index, Some(self.now));
         Ok(())
     }
 
@@ -302,7 +311,7 @@ impl World {
         match node {
             Node::Slot(index) if self.slots[index].step_at == Some(now) => {
                 self.slots[index].step_at = None;
-                self.with_slot(index, |_, _, _| {})
+                self.turn_slot(index)
             }
             Node::Client(index) if self.clients[index].step_at == Some(now) => self.with_client(index, |_, _, _| {}),
             Node::Control(index) if self.workers[index].heartbeat_at == Some(now) => self.send_heartbeat(index),
@@ -333,10 +342,8 @@ impl World {
                     return Ok(());
                 }
                 for slot in worker.slots.clone() {
-                    self.with_slot(slot, |machine, now, out| {
-                        machine.register_again(now);
-                        machine.flush(now, out);
-                    })?;
+                    self.slots[slot].machine.register_again(self.now);
+                    self.turn_slot(slot)?;
                 }
                 Ok(())
             }
@@ -361,15 +368,13 @@ impl World {
             Event::WorkerDrains(index) => self.worker_drains(index)?,
             Event::ServerWorks(index) => {
                 for slot in self.workers[index].slots.clone() {
-                    let node = &mut self.slots[slot];
-                    node.admission
-                        .register_if_recovered(self.now, &mut node.machine, &HandlerCondition::Works);
-                    self.with_slot(slot, Slot::flush)?;
+                    self.turn_slot(slot)?;
                 }
             }
             Event::GraceOver(index) => {
                 for slot in self.workers[index].slots.clone() {
-                    self.with_slot(slot, Slot::abandon)?;
+                    self.slots[slot].thread.io.is_grace_over = true;
+                    self.turn_slot(slot)?;
                 }
             }
             Event::ClientStarts(index) if self.clients[index].plan.is_caller => self.caller_comes(index)?,
@@ -422,11 +427,9 @@ impl World {
             }
             Node::Slot(index) if index < self.slots.len() => {
                 self.slots[index].address = self.connect(node);
-                self.with_slot(index, |machine, now, out| {
-                    machine.on_no_route(now);
-                    machine.register_again(now);
-                    machine.flush(now, out);
-                })
+                self.slots[index].machine.on_no_route(self.now);
+                self.slots[index].machine.register_again(self.now);
+                self.turn_slot(index)
             }
             Node::Control(index) => {
                 self.workers[index].address = self.connect(node);
@@ -477,7 +480,11 @@ impl World {
         }
         self.broker.machine = None;
         self.broker.watched.clear();
-        (0..self.slots.len()).try_for_each(|index| self.with_slot(index, |machine, now, _| machine.on_no_route(now)))
+        for index in 0..self.slots.len() {
+            self.slots[index].machine.on_no_route(self.now);
+            self.turn_slot(index)?;
+        }
+        Ok(())
     }
 
     fn broker_starts(&mut self) -> Verdict {
@@ -523,7 +530,7 @@ impl World {
             self.slots[slot].address = self.connect(Node::Slot(slot));
             self.slots[slot].machine.set_endpoints(vec![Self::endpoint_of(slot)]);
             self.workers[index].slots.push(slot);
-            self.with_slot(slot, Slot::flush)?;
+            self.turn_slot(slot)?;
         }
         Ok(())
     }
@@ -556,32 +563,6 @@ impl World {
         self.with_broker(|machine, now, out| machine.on_worker_died(now, member, state.as_ref(), out))
     }
 
-    pub(crate) fn handler_condition(&self, slot: usize) -> HandlerCondition {
-        match self.workers[self.slots[slot].worker].plan.server_fails {
-            Some((from, until)) if (from..until).contains(&self.now) => HandlerCondition::ServerIsDown,
-            _ => HandlerCondition::Works,
-        }
-    }
-
-    pub(crate) fn slot_receives_open(&mut self, index: usize, open: Open) -> Verdict {
-        if Admission::displaces_offer(&open) {
-            self.withdraw_offer(index)?;
-        }
-        let mut handler = self.handler_condition(index);
-        let slot = &mut self.slots[index];
-        if !slot.is_alive {
-            return Ok(());
-        }
-        let mut actions = Vec::new();
-        let decision = slot
-            .admission
-            .on_open(self.now, open, &mut slot.machine, &mut handler, &mut actions);
-        if decision == LeaseDecision::Accepted {
-            slot.has_declined = false;
-        }
-        self.with_slot(index, |_, _, out| out.append(&mut actions))
-    }
-
     fn worker_drains(&mut self, index: usize) -> Verdict {
         if !self.workers[index].is_alive {
             return Ok(());
@@ -590,8 +571,7 @@ impl World {
         let grace = self.workers[index].plan.grace;
         self.push(self.now + grace, Event::GraceOver(index));
         for slot in self.workers[index].slots.clone() {
-            self.withdraw_offer(slot)?;
-            self.with_slot(slot, Slot::drain)?;
+            self.turn_slot(slot)?;
         }
         Ok(())
     }

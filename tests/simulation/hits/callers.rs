@@ -2,32 +2,27 @@
 //! offered, and passes the caller's connection to the slot (rule O7). From then on, the caller's state machine runs on
 //! the slot's thread.
 //!
-//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and `Admission` make the
-//! decisions. The simulated handlers never borrow a connection; `lending.rs` covers that.
+//! The real [`Backlog`] and the slot's real loop make the decisions. The simulated handlers never borrow a connection;
+//! `lending.rs` covers that.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use zhit_core::backlog::{Backlog, SearchProgress, Turn};
-use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX, PERMIT_LIFETIME};
-use zhit_core::protocol::message::{Message, Opened};
+use zhit_core::protocol::message::Message;
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
-use zhit_core::slot::connection::{Io, Reserved, TakeBack};
-use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::invariants::HitBook;
 use super::nodes::pool_name;
 use super::plan::Node;
 use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
-use crate::resources::HandlerCondition;
 use crate::seeds::{BrokenPromise, Verdict, require};
+use crate::slot_thread::Passed;
 
 /// A caller in the backlog asks the broker this long before its wait expires.
 const ASKS_BEFORE: Duration = Duration::from_millis(250);
@@ -46,73 +41,6 @@ pub(crate) struct Listener {
     /// For each pool, when the latest permit expires unless it is recalled.
     permits: BTreeMap<usize, Moment>,
     wakes_at: Option<Moment>,
-}
-
-/// Records what happened to a slot's connections during one step. A connection is represented by its client's index and
-/// its Hit's key.
-#[derive(Default)]
-pub(crate) struct Connections {
-    /// Whether the slot can connect to a server.
-    has_server: bool,
-    served: Option<Opened>,
-    is_turned_away: bool,
-}
-
-impl Io for Connections {
-    type Connection = (usize, HitKey);
-    type Served = (usize, HitKey);
-    type Loan = Infallible;
-    type Returned = Infallible;
-
-    fn describe((_, key): &Self::Connection) -> (HitKey, PassedClient<'_>) {
-        (*key, PassedClient::default())
-    }
-
-    fn reserve_server(&mut self, _: bool) -> Reserved {
-        if self.has_server {
-            Reserved::NotNeeded
-        } else {
-            Reserved::No
-        }
-    }
-
-    fn lend(&mut self, _: &Hit, connection: Self::Connection) -> Result<Infallible, Self::Connection> {
-        Err(connection)
-    }
-
-    fn serve(&mut self, hit: &Hit, connection: Self::Connection) -> Self::Served {
-        self.served = Some(hit.as_opened().clone());
-        connection
-    }
-
-    fn turn_loan(
-        &mut self,
-        _: &Hit,
-        loan: Infallible,
-        _: Option<TakeBack<'_>>,
-    ) -> ControlFlow<(LoanEnd, Resume, Infallible), Infallible> {
-        match loan {}
-    }
-
-    fn close(&mut self, ended: Infallible) {
-        match ended {}
-    }
-
-    fn serve_after_loan(&mut self, _: &Hit, ended: Infallible) -> Self::Served {
-        match ended {}
-    }
-
-    fn turn_away(&mut self, _: Self::Connection) {
-        self.is_turned_away = true;
-    }
-
-    fn hand_back(&mut self, _: &Self::Served) -> bool {
-        false
-    }
-
-    fn give_up_search(&mut self, _: Option<&Self::Served>) -> bool {
-        false
-    }
 }
 
 impl World {
@@ -225,7 +153,7 @@ impl World {
         let (client, pool) = (ticket.1, self.clients[ticket.1].plan.pool);
         while let Some(at) = self.listener.offers.iter().rposition(|(_, _, of)| *of == pool) {
             let (slot, key, _) = self.listener.offers.remove(at);
-            if self.slots[slot].is_alive && self.slots[slot].offered == Some(key) {
+            if self.slots[slot].is_alive && self.slots[slot].thread.io.offered == Some(key) {
                 self.check_order(ticket)?;
                 self.clients[client].key = key;
                 self.clients[client].plan.hit = hit_index(key);
@@ -273,60 +201,44 @@ impl World {
     fn pass(&mut self, client: usize, slot: usize) {
         self.note(|| format!("client {client} is passed to slot {slot}"));
         (self.clients[client].slot, self.clients[client].machine) = (Some(slot), None);
-        self.slots[slot].inbox.push(client);
+        self.slots[slot].thread.io.inbox.push_back(Passed {
+            client,
+            hit: self.clients[client].key,
+            waited_ms: 0,
+        });
         let at = self.now + self.rng.micros(5..500);
-        self.push(at, Event::ClientsPassed(slot));
+        self.push(at, Event::ClientPassed(slot));
     }
 
     /// Closes a client's connection without a result, because its slot has died.
-    fn disconnect(&mut self, client: usize) {
+    pub(crate) fn disconnect(&mut self, client: usize) {
         self.clients[client].has_crashed |= !self.clients[client].is_finished();
     }
 
-    /// Lets a slot take the connections that have been passed to it.
-    pub(crate) fn take_clients(&mut self, slot: usize) -> Verdict {
-        for client in std::mem::take(&mut self.slots[slot].inbox) {
-            let (now, key) = (self.now, self.clients[client].key);
-            let handler = self.handler_condition(slot);
-            let node = &mut self.slots[slot];
-            if !node.is_alive {
-                self.disconnect(client);
-                continue;
-            }
-            // Only an offered Hit can lack a server. After OPEN, the slot is already connected to one.
-            let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
-            let has_server = !is_offered || handler == HandlerCondition::Works;
-            let (mut io, mut out) = (
-                Connections {
-                    has_server,
-                    ..Connections::default()
-                },
-                Vec::new(),
-            );
-            let serving = node.machine.serving().map(|hit| hit.key);
-            node.connection.release_if(|(_, key)| Some(*key) != serving);
-            node.connection
-                .on_connection(now, (client, key), &mut node.machine, &mut io, &mut out);
-            if node.connection.connect(now, &mut node.machine, &mut io, &mut out) {
-                node.admission.on_caller_connected();
-            }
-            if io.is_turned_away {
-                self.disconnect(client);
-            }
-            if let Some(opened) = io.served {
-                self.books.attached(hit_index(key), opened.attach, client, 1);
-                let config = Config {
-                    interval: INTERVAL,
-                    liveness: LIVENESS,
-                    routing: Routing::Direct,
-                    ..Config::default()
-                };
-                self.clients[client].machine = Some(Session::in_slot_thread(now, &opened, config));
-            }
-            self.with_slot(slot, |_, _, actions| actions.append(&mut out))?;
-            self.with_client(client, |_, _, _| {})?;
+    /// Lets a slot take a connection that has been passed to it.
+    pub(crate) fn take_client(&mut self, slot: usize) -> Verdict {
+        let node = &mut self.slots[slot];
+        if node.is_alive {
+            node.thread.slot_loop.on_inbox_ready();
+        } else if let Some(passed) = node.thread.io.inbox.pop_front() {
+            self.disconnect(passed.client);
         }
-        Ok(())
+        self.turn_slot(slot)
+    }
+
+    /// Starts the session of the caller that a slot has begun to serve.
+    pub(crate) fn serve_caller(&mut self, slot: usize) -> Verdict {
+        let client = self.client_in(slot).expect("the slot serves a caller");
+        let opened = self.slots[slot].machine.hit().expect("a caller has a Hit").as_opened();
+        self.books.attached(hit_index(opened.hit), opened.attach, client, 1);
+        let config = Config {
+            interval: INTERVAL,
+            liveness: LIVENESS,
+            routing: Routing::Direct,
+            ..Config::default()
+        };
+        self.clients[client].machine = Some(Session::in_slot_thread(self.now, opened, config));
+        self.with_client(client, |_, _, _| {})
     }
 
     /// Carries a message between a slot and the client on its thread.
@@ -351,8 +263,8 @@ impl World {
 
     /// Returns the client that runs on this slot's thread.
     pub(crate) fn client_in(&self, slot: usize) -> Option<usize> {
-        let (client, key) = self.slots[slot].connection.served()?;
-        (self.slots[slot].machine.serving()?.key == *key).then_some(*client)
+        let passed = self.slots[slot].thread.slot_loop.connection.served()?;
+        (self.slots[slot].machine.serving()?.key == passed.hit).then_some(passed.client)
     }
 
     pub(crate) fn arrives_in_thread(&mut self, client: usize, to_slot: bool, frames: &Encoded) -> Verdict {
@@ -360,9 +272,7 @@ impl World {
         self.note(|| format!("client {client}, to slot {to_slot}: {}", message_text(&message)));
         self.credit.on_received(&message);
         match self.clients[client].slot {
-            Some(slot) if to_slot => self.with_slot(slot, |machine, now, out| {
-                machine.on_direct(now, Peer::SAME_THREAD, &message, out);
-            }),
+            Some(slot) if to_slot => self.slot_receives(slot, Some(Peer::SAME_THREAD), message),
             _ => self.with_client(client, |machine, now, out| {
                 machine.on_message(now, Route::Direct, message, out);
             }),
@@ -373,27 +283,12 @@ impl World {
     pub(crate) fn offer_if_idle(&mut self, slot: usize) -> Verdict {
         let (now, hit) = (self.now, self.books.hits.len());
         let node = &mut self.slots[slot];
-        if !node.is_alive {
-            return Ok(());
-        }
         let mut key = [7; 16];
         key[14..].copy_from_slice(&(hit as u16).to_be_bytes());
         let key = HitKey::from_bytes(key);
-        let mut is_made = false;
-        node.admission.offer(
-            now,
-            &mut node.machine,
-            true,
-            || Some(key),
-            |_| {
-                is_made = true;
-                true
-            },
-        );
-        if is_made {
+        if node.thread.offer(&mut node.machine, true, || key).is_some() {
             let promise = "O7: a slot that has declined a client lets the broker choose the next one";
             require(!node.has_declined, promise, || format!("slot {slot}"))?;
-            node.offered = Some(key);
             self.books.hits.push(HitBook::default());
             let pool = self.workers[self.slots[slot].worker].plan.pool;
             self.listener.offers.retain(|(of, ..)| *of != slot);
@@ -401,14 +296,6 @@ impl World {
             self.push(now + OFFER_MAX, Event::OfferEnds(slot));
             self.note(|| format!("slot {slot} offers hit {hit} of {}", pool_name(pool)));
         }
-        Ok(())
-    }
-
-    /// Withdraws a slot's offer, unless a caller has already arrived.
-    pub(crate) fn withdraw_offer(&mut self, slot: usize) -> Verdict {
-        self.take_clients(slot)?;
-        self.slots[slot].offered = None;
-        self.slots[slot].machine.withdraw_offer();
         Ok(())
     }
 

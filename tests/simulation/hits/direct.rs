@@ -167,7 +167,7 @@ impl World {
         self.credit.on_received(&message);
         if to_slot {
             let Some(peer) = peer_of(connection) else { return Ok(()) };
-            return self.with_slot(slot, |machine, now, out| machine.on_direct(now, peer, &message, out));
+            return self.slot_receives(slot, Some(peer), message);
         }
         if let Message::Closed(closed) = &message {
             self.books.check_closed(hit_index(closed.hit), closed)?;

@@ -12,15 +12,13 @@ use zhit_core::protocol::message::{Message, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
 use zhit_core::session::{Config, Leave, Outcome, Session};
 use zhit_core::slot::Slot;
-use zhit_core::slot::admission::Admission;
-use zhit_core::slot::connection::CallerConnection;
 use zhit_core::state::{LeaseRecord, WorkerState};
 
-use super::callers::Connections;
 use super::handler::Handler;
 use super::invariants::{Body, Books};
 use super::plan::{ClientPlan, WorkerPlan};
 use crate::seeds::{Verdict, require};
+use crate::slot_thread::SlotThread;
 
 /// When the state machine wants its next tick.
 #[derive(Clone, Copy, Debug, Default)]
@@ -132,12 +130,7 @@ pub(crate) struct SlotNode {
     pub(crate) handler: Option<Handler>,
     pub(crate) file: Option<SlotFile>,
     pub(crate) step_at: Option<Moment>,
-    /// Clients whose connections the listener has passed to the slot, but that the slot has not taken yet.
-    pub(crate) inbox: Vec<usize>,
-    pub(crate) connection: CallerConnection<Connections>,
-    pub(crate) admission: Admission,
-    /// The offered Hit for which the slot's socket accepts a connection.
-    pub(crate) offered: Option<HitKey>,
+    pub(crate) thread: SlotThread,
     /// Whether the slot declined a lease because it was busy, and the broker has not yet learnt that its Hit has ended.
     pub(crate) has_declined: bool,
 }
@@ -163,10 +156,7 @@ impl SlotNode {
             alarm: Alarm::default(),
             handler: None,
             step_at: None,
-            inbox: Vec::new(),
-            connection: CallerConnection::None,
-            admission: Admission::default(),
-            offered: None,
+            thread: SlotThread::default(),
             has_declined: false,
         }
     }

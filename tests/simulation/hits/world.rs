@@ -68,8 +68,8 @@ pub(crate) enum Event {
         to_slot: bool,
         frames: Encoded,
     },
-    /// Connections passed by the listener arrive at this slot.
-    ClientsPassed(usize),
+    /// A connection passed by the listener arrives at this slot.
+    ClientPassed(usize),
     /// The slot's offer may have expired.
     OfferEnds(usize),
     /// A caller in the backlog may be due for its turn.
@@ -448,15 +448,9 @@ impl World {
                 self.count_delivery(&frames);
                 self.peer_receives(to, &frames)
             }
-            Event::ClientsPassed(slot) => self.take_clients(slot),
-            Event::OfferEnds(slot)
-                if self.slots[slot]
-                    .admission
-                    .has_offer_expired(self.now, &self.slots[slot].machine) =>
-            {
-                self.withdraw_offer(slot)
-            }
-            Event::OfferEnds(..) | Event::ListenerWakes => Ok(()),
+            Event::ClientPassed(slot) => self.take_client(slot),
+            Event::OfferEnds(slot) => self.turn_slot(slot),
+            Event::ListenerWakes => Ok(()),
             Event::InThread {
                 client,
                 to_slot,
@@ -481,7 +475,7 @@ impl World {
             } => self.receiver_of(*connection, *to_slot),
             Event::ConnectsDirectly(index) => Node::Client(*index),
             Event::DirectLossNoticed(connection) => self.receiver_of(*connection, false),
-            Event::ClientsPassed(slot) | Event::OfferEnds(slot) => Node::Slot(*slot),
+            Event::ClientPassed(slot) | Event::OfferEnds(slot) => Node::Slot(*slot),
             Event::InThread { client, .. } | Event::Tick(Node::Client(client)) | Event::Step(Node::Client(client)) => {
                 self.thread_of(*client)
             }
@@ -542,7 +536,7 @@ impl World {
         })?;
         match node {
             Node::Broker => self.with_broker(broker::Machine::on_tick),
-            Node::Slot(index) => self.with_slot(index, zhit_core::slot::Slot::on_tick),
+            Node::Slot(index) => self.turn_slot(index),
             Node::Client(index) => self.with_client(index, zhit_core::session::Session::on_tick),
             Node::Control(_) => Ok(()),
         }
@@ -733,10 +727,7 @@ impl World {
         match node {
             Node::Broker => Ok(()),
             Node::Control(index) => self.control_receives(index, &message),
-            Node::Slot(index) => match message {
-                Message::Open(open) => self.slot_receives_open(index, open),
-                message => self.with_slot(index, |machine, now, out| machine.on_message(now, message, out)),
-            },
+            Node::Slot(index) => self.slot_receives(index, None, message),
             Node::Client(index) => {
                 if let Message::Closed(closed) = &message {
                     self.books.check_closed(hit_index(closed.hit), closed)?;

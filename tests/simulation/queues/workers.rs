@@ -3,35 +3,24 @@
 
 use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Demand, Open, Register, ServerState};
+use zhit_core::protocol::message::{Demand, Register, ServerState};
 use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
-use zhit_core::slot::admission::{Admission, LeaseDecision};
-use zhit_core::slot::{Action, CurrentHit, End, PassedClient, Slot};
+use zhit_core::slot::turn::{Task, Work};
+use zhit_core::slot::{Action, CurrentHit, End, Slot};
+use zhit_core::state::Step;
 
 use super::plan::{KNOWN_WITHIN, Outage, POOL, Plan};
 use super::world::{Event, Node, World};
-use crate::resources::HandlerCondition;
+use crate::slot_thread::{Passed, SlotThread};
 
 pub(super) struct SlotNode {
     machine: Slot,
     pub(super) worker: usize,
-    admission: Admission,
+    thread: SlotThread,
     /// The listener of the last caller.
     listener: usize,
-    /// The Hit for which the slot's socket accepts a connection without a lease.
-    offered: Option<HitKey>,
-    /// A connection that a listener has passed: its Hit, its client, and how many milliseconds it waited in the backlog
-    /// for an offer.
-    inbox: Option<(HitKey, usize, u32)>,
     /// When the handler ends, and the caller that it serves.
     work: Option<(Moment, Option<usize>)>,
-}
-
-impl SlotNode {
-    fn withdraw_offer(&mut self) {
-        self.machine.withdraw_offer();
-        self.offered = None;
-    }
 }
 
 fn member(worker: usize) -> WorkerInstance {
@@ -75,10 +64,8 @@ pub(super) fn slots(plan: &Plan) -> Vec<SlotNode> {
         (1..=plan.workers[worker].slots).map(move |number| SlotNode {
             machine: Slot::new(registration(plan, worker, number), INTERVAL, LIVENESS),
             worker,
-            admission: Admission::default(),
+            thread: SlotThread::default(),
             listener: 0,
-            offered: None,
-            inbox: None,
             work: None,
         })
     };
@@ -151,12 +138,17 @@ impl World {
         let slot = self.slots.iter().position(|slot| slot.machine.id() == id);
         let slot = slot.expect("a slot of the plan");
         let node = &mut self.slots[slot];
-        let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
+        let is_offered = node.thread.io.offered.take_if(|offered| *offered == key).is_some();
         if !is_offered && node.machine.serving() != Some(CurrentHit { key, is_over: false }) {
             return false;
         }
-        let held_ms = self.clients[client].held_ms.filter(|_| is_offered).unwrap_or(0);
-        (node.inbox, node.listener) = (Some((key, client, held_ms)), listener);
+        let waited_ms = self.clients[client].held_ms.filter(|_| is_offered).unwrap_or(0);
+        node.thread.io.inbox.push_back(Passed {
+            client,
+            hit: key,
+            waited_ms,
+        });
+        node.listener = listener;
         self.on_served(client, "offers taken");
         if self.frozen_until(Node::Slot(slot)).is_some() {
             self.judge.excuse(self.ticket(client));
@@ -169,20 +161,28 @@ impl World {
     }
 
     pub(super) fn turn_slot(&mut self, slot: usize, event: Event) {
-        let (now, mut out) = (self.now, Vec::new());
-        self.take_caller(slot, &mut out);
+        let now = self.now;
+        let slot_loop = &mut self.slots[slot].thread.slot_loop;
         if let Event::Message(_, message) = event {
-            match *message {
-                Message::Open(open) => self.on_open(slot, open, &mut out),
-                message => self.slots[slot].machine.on_message(now, message, &mut out),
+            slot_loop.on_message(None, *message);
+        }
+        slot_loop.on_inbox_ready();
+        slot_loop.queue_turn();
+        while let SlotNode { thread, machine, .. } = &mut self.slots[slot]
+            && let Some(work) = thread.next_work(now, machine)
+        {
+            match work {
+                Work::Action(action) => self.perform(slot, action),
+                Work::Task(Task::AdoptCaller) => self.start_work(slot),
+                Work::Task(Task::TurnHandler) => self.end_work(slot),
+                Work::Task(Task::TellListener) => self.offer(slot),
+                Work::Task(_) => {}
             }
         }
-        self.slots[slot].machine.check_invariants();
-        self.end_work(slot, &mut out);
-        self.slots[slot].machine.on_tick(now, &mut out);
-        self.perform(slot, out);
-        self.offer(slot);
-        self.slots[slot].machine.check_invariants();
+        assert!(
+            self.slots[slot].thread.io.turned_away.is_empty(),
+            "the slot awaits its caller"
+        );
         let (node, plan) = (&self.slots[slot], &self.plan.workers[self.slots[slot].worker]);
         let is_last = node.worker + 1 == self.plan.workers.len();
         let surprise_at = self.plan.surprise_at().filter(|at| is_last && *at <= now);
@@ -199,36 +199,13 @@ impl World {
         );
     }
 
-    fn on_open(&mut self, slot: usize, open: Open, out: &mut Vec<Action>) {
+    fn start_work(&mut self, slot: usize) {
         let node = &mut self.slots[slot];
-        if Admission::displaces_offer(&open) {
-            node.withdraw_offer();
-        }
-        let key = open.hit;
-        let decision = node
-            .admission
-            .on_open(self.now, open, &mut node.machine, &mut HandlerCondition::Works, out);
-        if decision == LeaseDecision::Accepted {
-            self.on_served(self.hits[&key], "leases");
-            self.judge.on_slot_taken(self.now, slot);
-        }
+        let caller = node.thread.slot_loop.connection.served().map(|passed| passed.client);
+        node.work = Some((self.now + self.rng.micros(self.plan.work_us.clone()), caller));
     }
 
-    fn take_caller(&mut self, slot: usize, out: &mut Vec<Action>) {
-        let node = &mut self.slots[slot];
-        let Some((key, client, waited_ms)) = node.inbox.take() else {
-            return;
-        };
-        let hit = node.machine.on_client_came(self.now, key, waited_ms > 0, out);
-        hit.expect("the slot awaits the page").on_client_passed(PassedClient {
-            waited_ms,
-            ..PassedClient::default()
-        });
-        node.work = Some((self.now + self.rng.micros(self.plan.work_us.clone()), Some(client)));
-        node.admission.on_caller_connected();
-    }
-
-    fn end_work(&mut self, slot: usize, out: &mut Vec<Action>) {
+    fn end_work(&mut self, slot: usize) {
         let (now, node) = (self.now, &mut self.slots[slot]);
         let Some((_, caller)) = node.work.take_if(|(at, _)| *at <= now) else {
             return;
@@ -241,43 +218,39 @@ impl World {
             self.after_session(listener, caller);
         } else {
             hit.next_input();
-            hit.on_end(now, End::replied((Status::Ok, String::new())), out);
+            let end = End::replied((Status::Ok, String::new()));
+            hit.on_end(now, end, &mut node.thread.slot_loop.actions);
         }
-        self.slots[slot].machine.flush(now, out);
     }
 
-    fn perform(&mut self, slot: usize, out: Vec<Action>) {
-        let broker = Node::Broker(self.plan.workers[self.slots[slot].worker].host);
-        for action in out {
-            match action {
-                Action::Send(message) => {
-                    if let Message::Declined(declined) = &message
-                        && let Some(&client) = self.hits.get(&declined.hit)
-                    {
-                        self.judge.on_declined(self.now, self.ticket(client));
-                        self.note(client, "leases declined");
-                    }
-                    self.send(Node::Slot(slot), broker, message);
+    fn perform(&mut self, slot: usize, action: Action) {
+        let node = &self.slots[slot];
+        match action {
+            Action::Send(message) => {
+                let broker = Node::Broker(self.plan.workers[node.worker].host);
+                if let Message::Declined(declined) = &message
+                    && let Some(&client) = self.hits.get(&declined.hit)
+                {
+                    self.judge.on_declined(self.now, self.ticket(client));
+                    self.note(client, "leases declined");
                 }
-                Action::Start { .. } => {
-                    self.slots[slot].work = Some((self.now + self.rng.micros(self.plan.work_us.clone()), None));
-                }
-                _ => {}
+                self.send(Node::Slot(slot), broker, message);
             }
+            // An offered Hit is recorded when its connection is already there.
+            Action::Record(Step::Leased { key, .. }) if node.thread.slot_loop.connection.is_none() => {
+                self.on_served(self.hits[&key], "leases");
+                self.judge.on_slot_taken(self.now, slot);
+            }
+            Action::Start { .. } => self.start_work(slot),
+            _ => {}
         }
     }
 
     fn offer(&mut self, slot: usize) {
-        let (node, mut offer) = (&mut self.slots[slot], None);
+        let node = &mut self.slots[slot];
         let works = self.plan.workers[node.worker].outage_at(self.now).is_none();
-        if node.admission.has_offer_expired(self.now, &node.machine) {
-            node.withdraw_offer();
-        }
-        let key = || Some(super::clients::new_key(&mut self.rng));
-        let send = |message| offer.replace(message).is_none();
-        node.admission.offer(self.now, &mut node.machine, works, key, send);
-        if let Some(offer) = offer {
-            node.offered = Some(offer.head().hit);
+        let key = || super::clients::new_key(&mut self.rng);
+        if let Some(offer) = node.thread.offer(&mut node.machine, works, key) {
             let listener = Node::Listener(node.listener);
             self.send(Node::Slot(slot), listener, offer);
         }

@@ -1,6 +1,5 @@
 //! A worker with one real slot and a real state file in memory. Its handler only takes time.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,16 +8,16 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Channel, LastHit, Register};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId};
-use zhit_core::slot::admission::{Admission, Resources};
-use zhit_core::slot::connection::Reserved;
+use zhit_core::slot::turn::{Task, Work};
 use zhit_core::slot::{Action, End, NextHandler, Slot};
 use zhit_core::state::{Step, WorkerState};
 
 use super::client::{SUBJECT, is_subjects};
-use super::network::{Delivery, Event, Node};
+use super::network::{Event, Node};
 use super::scenario::SHORT_WORK;
 use super::world::{Transition, World, ms};
 use super::{broker, judge, web};
+use crate::slot_thread::{HandlerCondition, SlotThread};
 
 pub(super) const POOL: &str = "default";
 
@@ -44,34 +43,6 @@ impl Server {
     }
 }
 
-impl Resources for Server {
-    fn has_room(&self) -> bool {
-        true
-    }
-
-    fn has_caller(&self) -> bool {
-        false
-    }
-
-    fn can_serve(&self) -> bool {
-        self.starting_until.is_none()
-    }
-
-    fn reserve(&mut self, _needs_program: bool) -> Reserved {
-        if self.can_serve() {
-            Reserved::NotNeeded
-        } else {
-            Reserved::No
-        }
-    }
-
-    fn cancel_reservation(&mut self) {}
-
-    fn failure(&self) -> Option<String> {
-        None
-    }
-}
-
 pub(super) struct Worker {
     pub(super) host: usize,
     /// The control thread's heartbeat.
@@ -84,16 +55,15 @@ pub(super) struct Worker {
     /// When the running request ends.
     pub(super) busy_until: Option<Moment>,
     pub(super) next_tick: Option<Moment>,
-    admission: Admission,
+    /// Unused in the scenarios with a listener, which have their own.
+    thread: SlotThread,
     /// The Hit that the file names.
     recorded: Option<HitKey>,
-    /// What the slot has decided, but not done yet.
-    actions: VecDeque<Action>,
 }
 
 impl Worker {
     pub(super) fn is_at_rest(&self) -> bool {
-        !self.is_alive || (self.slot.serving().is_none() && self.actions.is_empty())
+        !self.is_alive || (self.slot.serving().is_none() && self.thread.slot_loop.is_idle())
     }
 
     pub(super) fn state(&self) -> Option<WorkerState> {
@@ -110,36 +80,32 @@ impl Worker {
         self.state()?.slots.pop()?.last
     }
 
-    fn on_message(&mut self, now: Moment, delivery: Delivery, out: &mut Vec<Action>) {
-        if let Node::Client(_) = delivery.from {
-            return self.slot.on_direct(now, delivery.peer(), &delivery.message, out);
-        }
-        match delivery.message {
-            Message::Open(open) => _ = self.admission.on_open(now, open, &mut self.slot, &mut self.server, out),
-            Message::Close(close) => self
-                .admission
-                .on_close(now, close, &mut self.slot, &mut self.server, out),
-            message => self.slot.on_message(now, message, out),
-        }
-    }
-
-    fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+    fn next_work(&mut self, now: Moment) -> Option<Work> {
         self.server.starting_until.take_if(|until| *until <= now);
-        self.admission.register_if_recovered(now, &mut self.slot, &self.server);
-        if self.busy_until.take_if(|until| *until <= now).is_some() {
-            let hit = self.slot.hit().expect("a handler has a Hit");
-            if self.server.notice_death(now) {
-                let next = NextHandler::Nothing("the server crashed".to_owned());
-                hit.on_end(now, End { reply: None, next }, out);
-            } else {
-                hit.on_output(Channel::Body, Bytes::from_static(b"ok"));
-                hit.on_end(now, End::replied((Status::Ok, String::new())), out);
-            }
-        }
-        self.slot.on_tick(now, out);
+        self.thread.io.handler = match self.server.starting_until {
+            Some(_) => HandlerCondition::ServerIsDown,
+            None => HandlerCondition::Works,
+        };
+        self.thread.next_work(now, &mut self.slot)
     }
 
-    /// Makes the running request end in the next tick.
+    fn turn_handler(&mut self, now: Moment) {
+        if self.busy_until.take_if(|until| *until <= now).is_none() {
+            return;
+        }
+        let hit = self.slot.hit().expect("a handler has a Hit");
+        let end = if self.server.notice_death(now) {
+            let next = NextHandler::Nothing("the server crashed".to_owned());
+            End { reply: None, next }
+        } else {
+            hit.on_output(Channel::Body, Bytes::from_static(b"ok"));
+            End::replied((Status::Ok, String::new()))
+        };
+        hit.on_end(now, end, &mut self.thread.slot_loop.actions);
+        self.thread.slot_loop.on_handler_moved(0);
+    }
+
+    /// Makes the running request end in the handler's next turn.
     fn interrupt(&mut self, now: Moment) {
         if self.busy_until.is_some() {
             self.busy_until = Some(now);
@@ -182,9 +148,8 @@ pub(super) fn start(world: &mut World, host: usize) {
         server: Server::default(),
         busy_until: None,
         next_tick: Some(world.net.now),
-        admission: Admission::default(),
+        thread: SlotThread::default(),
         recorded: None,
-        actions: VecDeque::new(),
     });
     if world.has_listener() {
         web::slot::start(world, index);
@@ -233,51 +198,56 @@ pub(super) fn on_control_event(world: &mut World, index: usize, event: &Event) {
 }
 
 pub(super) fn on_slot_event(world: &mut World, index: usize, event: Event) {
-    let now = world.net.now;
+    let me = Node::Slot(index);
+    // A thread that has slept first finishes its turn.
+    work(world, index);
+    if !world.is_running(me) {
+        return world.net.schedule_first(Duration::ZERO, me, event);
+    }
     let worker = &mut world.workers[index];
-    let mut out = Vec::new();
     match event {
-        Event::Message(delivery) => worker.on_message(now, *delivery, &mut out),
-        Event::Tick => worker.on_tick(now, &mut out),
-        Event::Connected => worker.slot.register_again(now),
+        Event::Message(delivery) => {
+            let peer = matches!(delivery.from, Node::Client(_)).then(|| delivery.peer());
+            worker.thread.slot_loop.on_message(peer, delivery.message);
+        }
+        Event::Connected => worker.slot.register_again(world.net.now),
         Event::Sigterm => {
             worker.me.draining = true;
-            worker.slot.drain(now, &mut out);
-            world.net.schedule(GRACE, Node::Slot(index), Event::GraceOver);
+            worker.thread.io.is_draining = true;
+            world.net.schedule(GRACE, me, Event::GraceOver);
         }
         Event::GraceOver => {
-            worker.slot.abandon(now, &mut out);
+            worker.thread.io.is_grace_over = true;
             judge::on_handler_lost(world, index);
         }
         _ => {}
     }
-    world.workers[index].actions.extend(out);
-    perform(world, index);
-}
-
-/// Performs one action after another, until the worker is killed or paused.
-fn perform(world: &mut World, index: usize) {
-    while world.is_running(Node::Slot(index)) {
+    world.workers[index].thread.slot_loop.queue_turn();
+    work(world, index);
+    if world.is_running(me) {
         let worker = &mut world.workers[index];
-        worker.slot.check_invariants();
-        if worker.actions.is_empty() {
-            let mut out = Vec::new();
-            worker.slot.flush(world.net.now, &mut out);
-            worker.actions.extend(out);
-        }
-        if let Some(action) = worker.actions.pop_front() {
-            perform_one(world, index, action);
-        } else if worker.slot.has_left() {
+        let handler_due = earliest(worker.busy_until, worker.server.starting_until);
+        worker.next_tick = earliest(worker.slot.next_deadline(), handler_due);
+        if worker.slot.has_left() {
             leave(world, index);
-        } else {
-            let handler_due = earliest(worker.busy_until, worker.server.starting_until);
-            worker.next_tick = earliest(worker.slot.next_deadline(), handler_due);
-            return;
         }
     }
 }
 
-pub(super) fn perform_one(world: &mut World, index: usize, action: Action) {
+/// Runs the slot's loop until it is idle, or the worker is killed or paused.
+fn work(world: &mut World, index: usize) {
+    while world.is_running(Node::Slot(index))
+        && let Some(work) = world.workers[index].next_work(world.net.now)
+    {
+        match work {
+            Work::Action(action) => perform(world, index, action),
+            Work::Task(Task::TurnHandler) => world.workers[index].turn_handler(world.net.now),
+            Work::Task(_) => {}
+        }
+    }
+}
+
+pub(super) fn perform(world: &mut World, index: usize, action: Action) {
     let me = Node::Slot(index);
     let now = world.net.now;
     match action {
@@ -322,9 +292,7 @@ fn start_request(world: &mut World, index: usize) {
     let hit = worker.slot.hit().expect("a request has a Hit");
     if hit.client_can_start_over() && worker.server.notice_death(now) {
         let next = NextHandler::NotBegun("no server works".to_owned());
-        let mut out = Vec::new();
-        hit.on_end(now, End { reply: None, next }, &mut out);
-        return worker.actions.extend(out);
+        return hit.on_end(now, End { reply: None, next }, &mut worker.thread.slot_loop.actions);
     }
     let (client, request) = if hit.lease().server_speaks_first {
         (SUBJECT, 1)

@@ -9,7 +9,6 @@ use crate::slot::connection::Reserved;
 struct FakeResources {
     reserved: Reserved,
     has_room: bool,
-    has_caller: bool,
     failure: Option<String>,
     calls: Vec<String>,
 }
@@ -17,10 +16,6 @@ struct FakeResources {
 impl Resources for FakeResources {
     fn has_room(&self) -> bool {
         self.has_room
-    }
-
-    fn has_caller(&self) -> bool {
-        self.has_caller
     }
 
     fn can_serve(&self) -> bool {
@@ -48,6 +43,7 @@ impl Resources for FakeResources {
 struct Case {
     bench: Bench,
     admission: Admission,
+    has_caller: bool,
     resources: FakeResources,
     open: Open,
 }
@@ -59,10 +55,10 @@ impl Case {
         Self {
             bench: Bench::registered(),
             admission: Admission::default(),
+            has_caller: false,
             resources: FakeResources {
                 reserved,
                 has_room: true,
-                has_caller: false,
                 failure: None,
                 calls: Vec::new(),
             },
@@ -82,7 +78,7 @@ impl Case {
     fn lease(&mut self) -> LeaseDecision {
         let Bench { slot, now, out } = &mut self.bench;
         self.admission
-            .on_open(*now, self.open.clone(), slot, &mut self.resources, out)
+            .on_open(*now, self.open.clone(), self.has_caller, slot, &mut self.resources, out)
     }
 
     fn offers(&mut self) -> bool {
@@ -108,7 +104,7 @@ impl Case {
 
     fn serve_other_caller(&mut self) {
         self.serve_other_client();
-        self.resources.has_caller = true;
+        self.has_caller = true;
     }
 
     /// The calls and actions since the last call.

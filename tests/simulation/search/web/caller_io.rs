@@ -1,28 +1,42 @@
-//! Moves a connection for the real `CallerConnection`, and watches loans with the real `Lender`. Imitates
-//! `caller_io.rs` and `served.rs` in `src/worker/slot/`, and `src/worker/server/hit/loan.rs`.
+//! Moves a connection for the real `SlotLoop` and `CallerConnection`, and watches loans with the real `Lender`.
+//! Imitates `caller_io.rs` and `served.rs` in `src/worker/slot/`, and `src/worker/server/hit/loan.rs`.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::rc::Rc;
 
 use zhit_core::dialogue::{Dialogue, Line};
 use zhit_core::lender::{Activity, BegunRequest, Cause, Lender, LoanEnd, Phase, View};
 use zhit_core::protocol::message::Released;
-use zhit_core::protocol::route::Routing;
+use zhit_core::protocol::route::{Routing, handover_endpoint};
 use zhit_core::protocol::{HitKey, Message, Moment, SocketFraming, TraceId};
 use zhit_core::session::{Config, Outbox, Session};
-use zhit_core::slot::admission::Resources;
+use zhit_core::slot::admission::{Resources, WorkerCondition};
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
-use zhit_core::slot::{Action, Hit, PassedClient, Resume, Running};
-use zhit_core::state::Step;
+use zhit_core::slot::turn::LoopIo;
+use zhit_core::slot::{Hit, PassedClient, Resume, Running, Slot};
 
 use super::caller::{Answer, Caller, Connection, REQUEST_WITHIN, Request};
 use super::line::ServerLine;
 use super::server::Server;
-use super::setup::Setup;
-use super::slot::Task;
+use super::setup::{Flaw, Setup};
 use crate::search::worker::GRACE;
 use crate::search::world::Transition;
+
+/// A system call that other processes can see. It is made after the step that asked for it, so that faults can strike
+/// between any two.
+pub(super) enum Call {
+    Mark(Connection),
+    /// Removes the request, of which the slot has a copy, from the connection.
+    Read(Connection),
+    RecordLoan,
+    Lend(Connection),
+    HandBack(Handover),
+    Dismiss(Connection, Answer),
+    Pass(Transition),
+}
 
 /// A connection on its way to or from a slot.
 pub(super) struct Handover {
@@ -63,15 +77,33 @@ pub(super) struct CallerIo {
     pub(super) has_listener: bool,
     pub(super) server: Rc<RefCell<Server>>,
     pub(super) handler: Option<Handler>,
-    /// What the current task has caused. Faults can strike between these.
-    pub(super) tasks: Vec<Task>,
+    pub(super) is_draining: bool,
+    pub(super) is_grace_over: bool,
+    pub(super) inbox: VecDeque<Handover>,
+    inbox_number: u32,
+    pub(super) calls: VecDeque<Call>,
     /// The ends of Hits that the listener has not been told yet.
     pub(super) untold: Vec<Message>,
 }
 
 impl CallerIo {
+    pub(super) fn endpoints(&self) -> Vec<String> {
+        vec![handover_endpoint(Path::new(&format!("/inbox-{}", self.inbox_number)))]
+    }
+
+    pub(super) fn mark_and_read(&mut self, served: &mut Served) {
+        if !std::mem::replace(&mut served.has_begun, true) {
+            let connection = &served.caller.connection;
+            let mut calls = [Call::Mark(Rc::clone(connection)), Call::Read(Rc::clone(connection))];
+            if self.setup.flaw == Some(Flaw::MarksAfterReading) {
+                calls.reverse();
+            }
+            self.calls.extend(calls);
+        }
+    }
+
     fn send_back(&mut self, served: &Served, read: Option<Request>) {
-        self.tasks.push(Task::HandBack(Handover {
+        self.calls.push_back(Call::HandBack(Handover {
             hit: served.session.key(),
             connection: Rc::clone(&served.caller.connection),
             read,
@@ -107,11 +139,6 @@ impl Loan {
 impl Resources for CallerIo {
     fn has_room(&self) -> bool {
         true
-    }
-
-    /// This only decides whether to cancel a reservation, and none is ever pending.
-    fn has_caller(&self) -> bool {
-        false
     }
 
     fn can_serve(&self) -> bool {
@@ -167,8 +194,8 @@ impl Io for CallerIo {
         if handover.connection.unread.get().is_some() {
             lender.on_first_request(1);
         }
-        self.tasks.push(Task::Perform(Action::Record(Step::Lent)));
-        self.tasks.push(Task::Lend(Rc::clone(&handover.connection)));
+        self.calls.push_back(Call::RecordLoan);
+        self.calls.push_back(Call::Lend(Rc::clone(&handover.connection)));
         Ok(Loan { handover, lender })
     }
 
@@ -221,7 +248,7 @@ impl Io for CallerIo {
         if end.is_unbegun() {
             self.server.borrow_mut().notice_death();
         } else if !end.is_finished() {
-            self.tasks.push(Task::Pass(Transition::TAKEN_BACK));
+            self.calls.push_back(Call::Pass(Transition::TAKEN_BACK));
         }
         ControlFlow::Break((end, resume, Returned { handover, end, running }))
     }
@@ -241,7 +268,7 @@ impl Io for CallerIo {
             served.has_begun = true;
             served.caller.input = None;
             served.caller.idle_at = None;
-            self.tasks.push(Task::Mark(Rc::clone(&served.caller.connection)));
+            self.calls.push_back(Call::Mark(Rc::clone(&served.caller.connection)));
         }
         if end.why_lost().is_some() {
             served.session.flush(self.now, &mut served.outbox);
@@ -253,10 +280,11 @@ impl Io for CallerIo {
 
     fn turn_away(&mut self, handover: Handover) {
         if self.has_listener {
-            self.tasks.push(Task::HandBack(handover));
+            self.calls.push_back(Call::HandBack(handover));
         } else {
-            self.tasks.push(Task::Mark(Rc::clone(&handover.connection)));
-            self.tasks.push(Task::Dismiss(handover.connection, Answer::NothingRan));
+            self.calls.push_back(Call::Mark(Rc::clone(&handover.connection)));
+            self.calls
+                .push_back(Call::Dismiss(handover.connection, Answer::NothingRan));
         }
     }
 
@@ -287,5 +315,67 @@ impl Io for CallerIo {
             self.send_back(served, read);
         }
         true
+    }
+}
+
+impl LoopIo for CallerIo {
+    fn now(&self) -> Moment {
+        self.now
+    }
+
+    fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    fn is_grace_over(&self) -> bool {
+        self.is_grace_over
+    }
+
+    fn take_connection(&mut self) -> Option<Handover> {
+        self.inbox.pop_front()
+    }
+
+    fn close_inbox(&mut self) {
+        self.inbox_number += 1;
+    }
+
+    fn renew_inbox(&mut self, slot: &mut Slot) {
+        slot.set_endpoints(self.endpoints());
+    }
+
+    fn turn_caller(&mut self, served: &mut Served) -> (Vec<Message>, bool) {
+        served.caller.turn(self.now, &mut served.session, &mut served.outbox);
+        if let Some(answer) = served.caller.end {
+            let connection = &served.caller.connection;
+            if !served.has_begun {
+                self.calls.push_back(Call::Mark(Rc::clone(connection)));
+            }
+            self.calls.push_back(Call::Dismiss(Rc::clone(connection), answer));
+        }
+        let messages = served.outbox.drain(..).map(|(_, message)| message).collect();
+        (messages, served.caller.end.is_some())
+    }
+
+    fn has_begun(served: &Served) -> bool {
+        served.has_begun
+    }
+
+    fn release(&mut self, mut served: Served) {
+        self.mark_and_read(&mut served);
+        let hit = served.session.key();
+        self.untold
+            .push(served.closed.unwrap_or(Message::Released(Released { hit })));
+    }
+
+    fn worker_condition(&self, _now: Moment) -> WorkerCondition {
+        WorkerCondition::Healthy
+    }
+
+    fn is_inbox_stuck(&self) -> bool {
+        false
+    }
+
+    fn begin_with_part(_served: &mut Served) -> bool {
+        false
     }
 }

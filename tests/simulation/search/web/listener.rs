@@ -195,7 +195,7 @@ fn pass_connection(world: &mut World) {
     let is_offer = opened.offer.is_some();
     let index = index_of(opened.slot.worker);
     let thread = &mut world.web.threads[index];
-    if !world.workers[index].is_alive || opened.endpoints != thread.endpoints() {
+    if !world.workers[index].is_alive || opened.endpoints != thread.io.endpoints() {
         if is_offer {
             return wait_for_slot(world, connection, None);
         }
@@ -212,7 +212,7 @@ fn pass_connection(world: &mut World) {
         &Timing::default(),
     );
     let copy = Some(Rc::clone(&connection));
-    thread.inbox.push(Handover {
+    thread.io.inbox.push_back(Handover {
         hit: opened.hit,
         connection,
         read: None,
