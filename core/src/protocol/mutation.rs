@@ -25,6 +25,8 @@ pub enum Bug {
     RecordsAfterHandler,
     /// O3: a Hit is lost if its slot ends before the Hit has begun.
     LosesUnstartedHit,
+    /// O3: a slot starts a caller's request before it marks the connection, so the listener may still move the caller.
+    StartsBeforeMark,
     /// O4: if a new broker gets a repeated OPEN, it ignores the leases of its predecessor.
     IgnoresPredecessor,
     /// O5: a client repeats OPEN forever and believes the answer, even in another runtime directory.

@@ -12,6 +12,7 @@ use super::admission::{Admission, LeaseDecision, Resources, WorkerCondition};
 use super::connection::{CallerConnection, Io, TakeBack};
 use super::{Action, End, NextHandler, Slot};
 use crate::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{HitKey, Message, Moment, Peer};
 
 /// The maximum number of bytes that one turn takes from a handler before reading messages again (rule A1).
@@ -397,7 +398,10 @@ impl<I: LoopIo> SlotLoop<I> {
             Action::Start { seq, timeout } => {
                 // If this worker dies, the listener gives an unmarked connection to another slot. So the mark must be
                 // there before the handler sees the request.
-                let stages = [Stage::Do(Task::BeginRequest), Stage::Start { seq, timeout }];
+                let mut stages = [Stage::Do(Task::BeginRequest), Stage::Start { seq, timeout }];
+                if is_planted(Bug::StartsBeforeMark) {
+                    stages.reverse();
+                }
                 self.has_missed_request = false;
                 self.then(stages);
             }

@@ -13,8 +13,8 @@ use super::plan::Fault::{
 use super::plan::Plan;
 use super::plan::Span::{Long, Short};
 use super::scenario::{
-    DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, RELAYED, REMOTE, SESSION, SPEAKS_FIRST,
-    WEB_STRANDED,
+    DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, RELAYED, REMOTE, SESSION, SPEAKS_FIRST, WEB,
+    WEB_OFFER, WEB_STRANDED,
 };
 use super::world::{Detail, Transition, World};
 
@@ -142,6 +142,17 @@ fn a_server_that_speaks_first_does_not_run_again_after_its_worker_has_died() {
 fn a_server_that_speaks_first_does_not_run_for_a_client_that_has_missed_opened() {
     let search = Search::of_sequence(SPEAKS_FIRST, &[Outage(Short)]);
     needs(Bug::EmptyRequestStartsEarly, ONCE, &search);
+}
+
+#[test]
+fn a_request_starts_only_once_its_connection_is_marked() {
+    for scenario in [WEB, WEB_OFFER] {
+        needs(
+            Bug::StartsBeforeMark,
+            ONCE,
+            &Search::of_sequence(scenario, &[KillWorker]),
+        );
+    }
 }
 
 // Reporting a loss is always safe, so the following tests guard against too much caution.
