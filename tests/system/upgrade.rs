@@ -9,7 +9,7 @@ use std::path::Path;
 use harness::Test;
 use rustix::process::Signal;
 use support::cluster::{Cluster, addresses};
-use support::host::{Host, NEVER, Process, eventually, signal};
+use support::host::{Host, NEVER, Process, eventually};
 use support::reports::{id_of_hit, wait_for_text};
 use support::site::{Client, Reply, SocketHost, compile, server, text};
 
@@ -42,15 +42,15 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_stream_between_releases_has_no_limit),
         upgrade(nothing_runs_after_a_failure_with_any_mix_of_releases),
         prepared(
-            "upgrade::a_holder_commits_only_with_a_new_worker",
+            "upgrade::a_holder_commits_with_any_mix_of_releases",
             || {
                 needs::check("python3")?;
                 release::previous_program().map_err(str::to_owned)
             },
-            a_holder_commits_only_with_a_new_worker,
+            a_holder_commits_with_any_mix_of_releases,
         ),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
-        upgrade(a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker),
+        upgrade(a_programs_exit_reaches_its_client_with_any_mix_of_releases),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
         upgrade(an_old_operator_reloads_and_drains_a_new_host),
@@ -64,7 +64,7 @@ pub(crate) fn trials() -> Vec<Test> {
             servers_of_the_previous_release_serve,
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
-        upgrade(a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host),
+        upgrade(a_stuck_call_is_killed_with_any_mix_of_releases),
         prepared(
             "upgrade::a_new_worker_holds_the_crash_of_an_old_header",
             || {
@@ -90,12 +90,12 @@ pub(crate) fn trials() -> Vec<Test> {
             servers_of_old_workers_ask_each_other,
         ),
         prepared(
-            "upgrade::a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool",
+            "upgrade::a_revocation_ends_open_hits_and_reaches_private_pools_on_either_release",
             || {
                 needs::check("openssl")?;
                 release::previous_program().map_err(str::to_owned)
             },
-            a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool,
+            a_revocation_ends_open_hits_and_reaches_private_pools_on_either_release,
         ),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
     ]
@@ -336,7 +336,7 @@ fn an_old_host_of_another_cluster_runs_nothing(old: &str) {
 }
 
 /// alpha runs the previous release, and has the only public worker. Both hosts read the same file.
-fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(old: &str) {
+fn a_revocation_ends_open_hits_and_reaches_private_pools_on_either_release(old: &str) {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]).with_default_timing();
     let without_guest = fs::read_to_string(&cluster.layout).expect("the layout");
     let path = cluster.layout.clone();
@@ -359,11 +359,17 @@ fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(o
             .run()
     };
 
-    // A new listener ends the Hit, whichever release has its slot or its broker, and with or without a reload.
-    for (at, operator) in [(1, None), (1, Some(0)), (1, Some(1)), (0, Some(1))] {
+    // A listener ends the Hit, whichever release has its slot or its broker, and with or without a reload.
+    for (at, program, operator) in [
+        (1, NEW, None),
+        (1, NEW, Some(0)),
+        (1, NEW, Some(1)),
+        (1, old, Some(0)),
+        (0, NEW, Some(1)),
+    ] {
         admit(guest);
         reload(&cluster.hosts[1]).code(0);
-        cluster.hosts[at].install(NEW);
+        cluster.hosts[at].install(program);
         let host = &cluster.hosts[at];
         let flags = Vec::from_iter(operator.map(|_| "--no-follow-layout"));
         let (listener, address) = tls::listener(host, &flags);
@@ -384,7 +390,7 @@ fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(o
         listener.end_by(Signal::TERM).code(0);
     }
 
-    // Only a private pool of this release confirms a revocation.
+    // The private pools of both releases confirm a revocation.
     cluster.hosts[0].install(old);
     admit("web: {pools: [default], hits: 3}");
     reload(&cluster.hosts[1]).code(0);
@@ -409,8 +415,8 @@ fn a_revocation_ends_open_hits_on_either_release_and_names_an_old_private_pool(o
     });
     let private: Vec<Process> = private.collect();
     admit("");
-    let report = reload(&cluster.hosts[1]).text();
-    assert!(report.contains(r#""old_keys":["alpha"]"#), "{report}");
+    let report = reload(&cluster.hosts[1]).code(0).text();
+    assert!(report.contains(r#""old_keys":[]"#), "{report}");
     for serve in private {
         serve.end_by(Signal::TERM).code(0);
     }
@@ -491,38 +497,31 @@ fn nothing_runs_after_a_failure_with_any_mix_of_releases(old: &str) {
         host.client(&requests).run().code(1).says("request 4 never ran");
         let held = [&["--hold", "--", NEW, "client"], &requests[..]].concat();
         host.client(&held).run().code(1).says("request 4 never ran");
-        // An old client expects all its requests to run.
         host.install(old);
-        host.client(&requests).run().code(1);
-        assert_eq!(notes(&host).join(" "), "a b bad a b bad a b bad c");
+        host.client(&requests).run().code(1).says("request 4 never ran");
+        assert_eq!(notes(&host).join(" "), "a b bad a b bad a b bad");
         host.stop();
     }
 }
 
-/// An old worker or caller cannot report on the calls, so the instance rolls back, as in the previous release.
-fn a_holder_commits_only_with_a_new_worker(old: &str) {
+fn a_holder_commits_with_any_mix_of_releases(old: &str) {
     let library = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/features/shell/rig/library.py:Transaction"
     );
-    for (broker, worker, caller, code, expected) in [
-        (NEW, NEW, NEW, 0, "no error"),
-        (NEW, NEW, old, 1, "Lost"),
-        (old, NEW, NEW, 0, "no error"),
-        (NEW, old, NEW, 0, "Lost"),
-    ] {
+    for (broker, worker, caller) in [(NEW, NEW, NEW), (NEW, NEW, old), (old, NEW, NEW), (NEW, old, NEW)] {
         let host = mixed_host(
             broker,
             worker,
             &["--server", "--", "python3", "-B", "-m", "zhit.host", library],
         );
         let script = format!("{NEW} client --new =$ROOM/seen --call read; {caller} client --call read");
-        host.client(&["--hold", "--", "sh", "-ec", &script]).run().code(code);
+        host.client(&["--hold", "--", "sh", "-ec", &script]).run().code(0);
         let seen = eventually("__exit__", || {
             let seen = fs::read_to_string(host.room().join("seen")).ok()?;
             (!seen.is_empty()).then_some(seen)
         });
-        assert_eq!(seen, expected);
+        assert_eq!(seen, "no error");
         host.stop();
     }
 }
@@ -536,8 +535,7 @@ fn a_silent_success_adds_no_note_for_an_old_client(old: &str) {
     host.stop();
 }
 
-/// In every other mix, nobody waits for the program, so the client succeeds as it did in the previous release.
-fn a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker(old: &str) {
+fn a_programs_exit_reaches_its_client_with_any_mix_of_releases(old: &str) {
     let program = "while read -r line; do code=$line; echo ok; done; sleep 0.05; exit $code";
     for (broker, worker) in [(old, NEW), (NEW, NEW), (old, old), (NEW, old)] {
         let mut host = Host::new();
@@ -549,7 +547,7 @@ fn a_programs_exit_reaches_a_new_client_of_a_new_worker_through_any_broker(old: 
         for (client, code) in [(NEW, "0"), (NEW, "7"), (old, "0"), (old, "7")] {
             host.install(client);
             let run = |words: &[&str]| host.patient_client(words).run();
-            let fails = (client, worker, code) == (NEW, NEW, "7");
+            let fails = code == "7";
             let check = |words: &[&str]| {
                 let ended = run(words).code(fails.into());
                 if fails {
@@ -606,8 +604,8 @@ fn hits_on_an_old_host_can_be_listed_and_closed_by_id(old: &str) {
     cluster.hosts.into_iter().for_each(Host::stop);
 }
 
-/// The operator is on the other host. An old broker does not send the new field of CLOSE, and an old worker ignores it.
-fn a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host(old: &str) {
+/// The operator is on the other host.
+fn a_stuck_call_is_killed_with_any_mix_of_releases(old: &str) {
     for (operator, broker, worker) in [(old, NEW, NEW), (NEW, old, NEW), (NEW, NEW, old)] {
         let mut cluster = Cluster::new(&["alpha", "beta"]);
         for (host, program) in cluster.hosts.iter_mut().zip([operator, broker]) {
@@ -623,17 +621,7 @@ fn a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host(old:
         beta.worker().wait_for_stderr(": hangs");
         let alpha = &cluster.hosts[0];
         let close = alpha.client(&["--close", &id_of_hit(alpha), "--wait", NEVER]).start();
-        let beta = &mut cluster.hosts[1];
-        if (broker, worker) != (NEW, NEW) {
-            eventually("the Hit is over", || {
-                beta.zhit(&["ping", "--hits"])
-                    .run()
-                    .text()
-                    .contains(" ends ")
-                    .then_some(())
-            });
-            signal(pid.trim().parse().expect("a pid"), Signal::KILL);
-        }
+        let beta = &cluster.hosts[1];
         close.wait().code(0);
         caller.wait().code(6);
         assert_ne!(beta.client(&["i"]).run().code(0).text(), pid);
@@ -642,16 +630,10 @@ fn a_stuck_call_is_closed_with_any_mix_of_releases_and_killed_by_a_new_host(old:
 }
 
 /// Crashes this build of the test server without a core file, and waits for the stack of the held process.
-fn holds_crash(worker: &str, flags: &[&str], server: &str) {
+fn holds_crash(worker: &str, server: &str) {
     let mut host = Host::new();
     host.install(worker);
-    host.start_worker(
-        &[
-            flags,
-            &["--server", "--", "sh", "-c", "ulimit -c 0; exec \"$0\"", server],
-        ]
-        .concat(),
-    );
+    host.start_worker(&["--server", "--", "sh", "-c", "ulimit -c 0; exec \"$0\"", server]);
     host.wait_for_slots(1);
     let pid = host.client(&["i"]).run().code(0).text();
     host.client(&["k"]).run().code(6);
@@ -662,20 +644,27 @@ fn holds_crash(worker: &str, flags: &[&str], server: &str) {
 
 fn a_new_worker_holds_the_crash_of_an_old_header(sources: &Path) {
     let source = format!("{}/tests/support/site/server.c", sources.display());
-    holds_crash(NEW, &[], &compile("cc", &source, &[]));
+    holds_crash(NEW, &compile("cc", &source, &[]));
 }
 
 fn an_old_worker_holds_the_crash_of_the_new_header(old: &str) {
-    holds_crash(old, &["--live-stacks"], server());
+    holds_crash(old, server());
 }
 
 /// These servers are built with their own release's header, so they speak that release's frames.
 fn servers_of_the_previous_release_serve(sources: &Path) {
-    let example = |name: &str| format!("{}/examples/{name}", sources.display());
-    let zones = compile("cc", &example("c/zones.c"), &[]);
+    let path = |name: &str| format!("{}/{name}", sources.display());
+    let zones = compile("cc", &path("examples/c/zones.c"), &[]);
     let mut host = Host::new();
     host.start_worker(&["--pool", "c", "--server", "--", &zones]);
-    host.start_worker(&["--pool", "python", "--server", "--", "python3", &example("server.py")]);
+    host.start_worker(&[
+        "--pool",
+        "python",
+        "--server",
+        "--",
+        "python3",
+        &path("libraries/python/server.py"),
+    ]);
     let ask = |pool, requests: [&str; 2]| {
         let words = ["--wait", "1m", "--pool", pool, requests[0], requests[1]];
         host.client(&words).run().code(0).text()
