@@ -43,7 +43,6 @@ fn open() -> Message {
         attach: Attach(1),
         attempt: Attempt(1),
         queue: true,
-        close_after: true,
         ttl_ms: 15_000,
         pool: "default".to_owned(),
         packet: packet(64),

@@ -36,7 +36,6 @@ fn messages() -> Vec<Message> {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
-        can_cancel: true,
         reentry: None,
     };
     let roster = Message::Roster(Roster {

@@ -295,7 +295,6 @@ impl Machine {
                     shared.totals.add_turned_away(&pool, slots > 0);
                 }
             }
-            Message::PortableBacklog(backlog) => self.on_backlog(from, backlog.report),
             Message::Backlog(report) => self.on_backlog(from, report),
             Message::Recall(Recall { pool }) => self.leasing.on_recalled(shared, from, &pool),
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
@@ -495,11 +494,9 @@ impl Machine {
                 self.on_open(from, owner, open);
             }
             // MANAGE is never relayed, so the connection's key identifies the sender.
-            Message::Withdraw(_)
-            | Message::TurnedAway(_)
-            | Message::Backlog(_)
-            | Message::PortableBacklog(_)
-            | Message::Manage(_) => self.dispatch(from, message),
+            Message::Withdraw(_) | Message::TurnedAway(_) | Message::Backlog(_) | Message::Manage(_) => {
+                self.dispatch(from, message);
+            }
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
         }

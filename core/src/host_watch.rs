@@ -191,7 +191,6 @@ mod tests {
             pools: pools.collect(),
             term: Term(1),
             workers: 1,
-            knows_want: true,
             is_drained: false,
         })
     }

@@ -32,8 +32,6 @@ pub mod stream;
 pub mod summary;
 #[cfg(test)]
 pub(crate) mod tables;
-#[cfg(test)]
-mod tests;
 pub mod time;
 
 pub use ids::{

@@ -186,8 +186,6 @@ impl Slot {
             pool: self.registration.me.pool.clone(),
             timeout_ms: open.timeout_ms,
             ended: None,
-            takes_wait: true,
-            takes_trace: true,
         };
         let opened = Opened {
             offer: Some(offer),
@@ -451,10 +449,8 @@ impl Slot {
             first_seq: 1,
             ttl_ms: milliseconds(ttl),
             endpoints: self.endpoints.clone(),
-            takes_late: true,
-            takes_origin: true,
-            server_speaks_first: open.server_speaks_first,
-            fails_fast: open.fails_fast,
+            takes_late: Some(true),
+            fails_fast: Some(open.fails_fast),
             calls: (self.serves_methods && !open.is_socket_caller).then(Calls::default),
             ..Opened::default()
         })

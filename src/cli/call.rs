@@ -108,7 +108,7 @@ pub(super) struct CallArgs {
     /// With --into, empty the file if the method streams nothing and returns null, true or 0
     ///
     /// Generators and C++ streams announce an empty stream by themselves. Use this for a C method that sends no empty
-    /// piece, or for a server of zhit 0.17.0.
+    /// piece.
     #[arg(hide_short_help = true, long, requires = "into", conflicts_with_all = ["methods", "local", "no_empty"], conflicts_with_all = NO_CALL)]
     allow_empty: bool,
     /// With --into, fail and keep the file even if the method streams or returns empty bytes

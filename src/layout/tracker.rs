@@ -163,7 +163,6 @@ impl Tracker {
                 .watch
                 .as_ref()
                 .is_some_and(|watch| sync::lock(&watch.seen).has_changed),
-            knows_layout_only: true,
             ..self.state.clone()
         }
     }

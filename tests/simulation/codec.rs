@@ -137,11 +137,9 @@ fn a_missing_field_gets_its_default() {
     });
     let wanted = Opened {
         endpoints: Vec::new(),
-        takes_late: false,
-        server_speaks_first: false,
+        takes_late: None,
         offer: None,
-        takes_origin: false,
-        fails_fast: false,
+        fails_fast: None,
         reports_exit: false,
         calls: None,
         ..opened

@@ -37,7 +37,6 @@ pub fn roster(members: u32) -> Message {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
-        can_cancel: true,
         reentry: None,
     };
     Message::Roster(Roster {

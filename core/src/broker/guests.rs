@@ -7,7 +7,7 @@ use super::{Notice, Shared};
 use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::head::{Command, Head};
-use crate::protocol::message::{Disconnect, Message, Open, Placement, PortableBacklog, RefusalReason};
+use crate::protocol::message::{Disconnect, Message, Open, Placement, RefusalReason};
 use crate::protocol::{Attach, HitKey, Peer};
 
 /// The owners of the layout's keys. A sender's `key` is `None` if the cluster uses no keys, in which case everything is
@@ -91,7 +91,7 @@ impl Guests {
         let is_allowed = match message {
             Message::Open(open) => self.authorise_open(shared, leasing, from, guest, open),
             Message::TurnedAway(turned_away) => guest.may_use(&turned_away.pool),
-            Message::Backlog(report) | Message::PortableBacklog(PortableBacklog { report, .. }) => {
+            Message::Backlog(report) => {
                 report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
                 true
             }

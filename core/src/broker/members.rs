@@ -352,7 +352,6 @@ impl Members {
             pool: pool.clone(),
             draining,
             is_private: shared.registry.is_private(pool),
-            can_cancel: true,
             reentry: self.reentries.get(&member).copied(),
         };
         let mut members: Vec<ListedWorker> = all.map(listed).collect();

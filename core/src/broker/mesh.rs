@@ -691,7 +691,6 @@ fn own_news(shared: &Shared) -> News {
         term: shared.config.term,
         workers: shared.registry.workers().count() as u32,
         pools: pools.take(POOLS_LISTED_MAX).collect(),
-        knows_want: true,
         is_drained: shared.drain.is_some(),
     }
 }

@@ -80,11 +80,8 @@ impl Report<'_> {
             drained_hosts: self.mesh.drained_hosts().take(PONG_HOSTS_MAX).cloned().collect(),
             layout: self.mesh.layout(),
             remarks: self.operations.remarks(self.shared),
-            knows_layout_only: true,
             has_refused: self.operations.has_refused(self.shared),
-            knows_private_listeners: true,
             listeners: self.operations.listeners.describe(self.asker),
-            knows_inventory: true,
             unreachable_hosts: Some(self.mesh.count_unreachable(self.shared) as u32),
         }
     }

@@ -78,9 +78,6 @@ pub struct ListedWorker {
     /// Whether the worker's pool exists only on this host. Such workers are hidden from issuers on other hosts.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub is_private: bool,
-    /// Always set. Needed by: 0.17.0, which otherwise refuses to cancel a broadcast on this worker.
-    #[cbor(n(4), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub can_cancel: bool,
     /// Set if the process has registered anew.
     #[n(5)]
     pub reentry: Option<Reentry>,

@@ -7,8 +7,9 @@
 //! struct, with the next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because the previous
 //! release does not send it. A message that omits the field then keeps its old length.
 //!
-//! Removing a field takes two releases. The first stops reading it but still sends it, and decodes messages without it
-//! (`fields::expiring_flag`, checked in `tests.rs`). The second stops sending it. Its number is never used again.
+//! Removing a field takes two releases. The first stops reading it and makes it an `Option`, but still sends a value.
+//! The second deletes it, so that senders put null in its place. Its number is never used again, so leave a comment
+//! if it was the last.
 
 use std::convert::Infallible;
 

@@ -19,11 +19,6 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A flag that the next release may stop sending. If later fields follow, such a sender puts null in its place.
-pub(super) fn expiring_flag<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<bool, Error> {
-    Ok(Option::decode(d, ctx)?.unwrap_or(false))
-}
-
 /// A text of at most `MAX` bytes.
 pub(super) fn text<const MAX: usize, C>(d: &mut Decoder<'_>, _: &mut C) -> Result<String, Error> {
     let text = d.str()?;

@@ -22,7 +22,6 @@ pub enum Direction {
 
 /// OPENED: the slot is serving the Hit. Sent in response to ATTACH and to every OPEN.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
-#[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Opened {
     /// Key of the Hit.
     #[cbor(skip)]
@@ -64,22 +63,15 @@ pub struct Opened {
     /// Sockets to which the client can connect directly.
     #[cbor(n(9), decode_with = "fields::endpoints", default)]
     pub endpoints: Vec<String>,
-    /// Whether the slot still accepts, in order, the bytes that are in flight on the other route.
-    #[cbor(n(10), skip_if = "fields::is_default")]
-    pub takes_late: bool,
-    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Needed by: 0.17.0,
-    /// which ends such a Hit if the slot does not confirm the flag.
-    #[cbor(n(11), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub server_speaks_first: bool,
+    /// Always true. Needed by: 0.18.0, which otherwise resends the bytes that are in flight on the other route.
+    #[n(10)]
+    pub takes_late: Option<bool>,
     /// Set if nobody asked for this Hit, and the slot is offering it to a listener for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
-    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the origin of its client.
-    #[cbor(n(13), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub takes_origin: bool,
-    /// Confirms that the slot starts none of this client's requests after one of them has failed (rule S6).
-    #[cbor(n(14), skip_if = "fields::is_default")]
-    pub fails_fast: bool,
+    /// Echoes the client's `fails_fast`. Needed by: 0.18.0, which otherwise awaits each reply before its next request.
+    #[n(14)]
+    pub fails_fast: Option<bool>,
     /// The Hit's program ends with it, and the slot will report a [`ProgramExit`] (rule H6).
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub reports_exit: bool,
@@ -105,12 +97,7 @@ pub struct Offer {
     /// message.
     #[n(2)]
     pub ended: Option<HitKey>,
-    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without the time that its client has waited.
-    #[cbor(n(3), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub takes_wait: bool,
-    /// Always set. Needed by: 0.17.0, which otherwise passes a connection without its client's trace.
-    #[cbor(n(4), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub takes_trace: bool,
+    // Numbers 3 and 4 are retired.
 }
 
 /// The state of earlier clients' requests when the last of them left the Hit (rule O8).

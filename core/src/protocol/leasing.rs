@@ -32,9 +32,6 @@ pub struct Open {
     /// The broker may take the client out of the queue when another host has idle slots.
     #[n(1)]
     pub moves: bool,
-    /// Never set, but always encoded. Needed by: 0.17.0, which rejects an OPEN without this field.
-    #[cbor(n(2), default, decode_with = "fields::expiring_flag")]
-    pub close_after: bool,
     /// Resume the Hit instead of starting it, because a slot has served it before. A slot that is not serving the Hit
     /// declines. If `age_ms` is set but `dir` is not, no slot has answered yet, and the flag only forbids a broker that
     /// does not know the Hit to lease a slot (rule N6).
@@ -392,16 +389,6 @@ pub struct TurnedAway {
     pub attempt: Attempt,
     /// The pool that had no slot.
     pub pool: String,
-}
-
-/// BACKLOG, encoded as a WITHDRAW. Brokers read it, but no listener of this release sends it.
-/// Needed by: 0.17.0, which sends it to other hosts, and to its own until it has a permit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PortableBacklog {
-    /// A key that identifies the listener, and belongs to no Hit.
-    pub hit: HitKey,
-    /// The waiting callers.
-    pub report: BacklogReport,
 }
 
 /// BACKLOG: the callers that are waiting in a listener (rule O7). The broker only counts them.

@@ -59,9 +59,6 @@ pub struct News {
     /// The pools of these workers.
     #[cbor(n(2), decode_with = "fields::list::<POOLS_LISTED_MAX, _, _>")]
     pub pools: Vec<PoolNews>,
-    /// Always set. Needed by: 0.17.0, which otherwise sends no WANT to this host.
-    #[cbor(n(3), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub knows_want: bool,
     /// Whether the host is drained. It then lists no pools.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_drained: bool,

@@ -100,8 +100,6 @@ messages! {
         Withdraw { hit, attempt };
         /// Client to broker: reports that the client did not get a slot.
         TurnedAway { hit, attempt };
-        /// Listener to broker: another form of BACKLOG.
-        PortableBacklog { hit };
     }
     Ping = 0x50, overloads::read_ping {
         /// Any process to a broker: checks that the broker is responsive.

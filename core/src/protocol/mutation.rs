@@ -15,10 +15,8 @@ pub enum Bug {
     FreeEmptyRequests,
     /// S5: a sender puts its whole credit in flight at once, and resends those bytes after a pause.
     UnpacedSender,
-    /// S6: a slot confirms `fails_fast`, but still starts requests after a failure.
+    /// S6: a slot ignores `fails_fast`, and starts requests after a failure.
     RunsAfterFailure,
-    /// S6: a client sends requests ahead, although its slot has not confirmed that it stops after a failure.
-    SendsAheadUnconfirmed,
     /// O1: the broker leases a slot without looking up the key.
     LeasesWithoutLookup,
     /// O2: a slot records a request after its handler has ended instead of before the handler starts.

@@ -15,8 +15,8 @@ use super::head::{Encoded, Head, MessageError};
 use super::ids::{BroadcastId, ReturnPath, SlotId, WorkerInstance};
 use super::limits::{MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use super::message::{
-    Ask, BacklogReport, Cancel, Confirm, ListBroadcasts, ListHosts, ListUsage, Message, Ping, Pong, PortableBacklog,
-    Probe, Pull, PullOutput, Roll, Roster, TurnedAway, Unfinished, Watch, Withdraw,
+    Ask, Cancel, Confirm, ListBroadcasts, ListHosts, ListUsage, Message, Ping, Pong, Probe, Pull, PullOutput, Roll,
+    Roster, TurnedAway, Unfinished, Watch, Withdraw,
 };
 
 /// The nonce that turns PING into [`Watch`].
@@ -147,14 +147,11 @@ impl Roster {
     }
 }
 
-/// WITHDRAW on the wire. A broker that does not know `turned_away` or `backlog` sees the withdrawal of an OPEN that is
-/// not in its queue.
+/// WITHDRAW on the wire.
 #[derive(Default, Encode, Decode)]
 struct WithdrawFields {
     #[cbor(n(0), decode_with = "fields::optional_name")]
     turned_away: Option<String>,
-    #[n(1)]
-    backlog: Option<BacklogReport>,
     #[cbor(n(2), skip_if = "fields::is_default")]
     needs_proof: bool,
     #[cbor(
@@ -168,10 +165,9 @@ struct WithdrawFields {
 pub(super) fn read_withdraw(head: &Head, header: &Bytes, _: Option<Bytes>) -> Result<Message, MessageError> {
     let (fields, _) = codec::read::<WithdrawFields>(head.command, header)?;
     let Head { hit, attempt, .. } = *head;
-    Ok(match (fields.turned_away, fields.backlog) {
-        (Some(pool), _) => Message::TurnedAway(TurnedAway { hit, attempt, pool }),
-        (None, Some(report)) => Message::PortableBacklog(PortableBacklog { hit, report }),
-        (None, None) => Message::Withdraw(Withdraw {
+    Ok(match fields.turned_away {
+        Some(pool) => Message::TurnedAway(TurnedAway { hit, attempt, pool }),
+        None => Message::Withdraw(Withdraw {
             hit,
             attempt,
             needs_proof: fields.needs_proof,
@@ -195,16 +191,6 @@ impl Overload for TurnedAway {
     fn write(&self, head: &Head) -> Encoded {
         let fields = WithdrawFields {
             turned_away: Some(self.pool.clone()),
-            ..WithdrawFields::default()
-        };
-        codec::write(head, &fields, None)
-    }
-}
-
-impl Overload for PortableBacklog {
-    fn write(&self, head: &Head) -> Encoded {
-        let fields = WithdrawFields {
-            backlog: Some(self.report.clone()),
             ..WithdrawFields::default()
         };
         codec::write(head, &fields, None)

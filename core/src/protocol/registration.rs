@@ -73,9 +73,6 @@ pub struct Register {
     /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
     #[cbor(n(18), skip_if = "fields::is_default")]
     pub is_quiet: bool,
-    /// Always set by a control thread. Needed by: 0.17.0, which otherwise refuses to cancel the worker's broadcasts.
-    #[cbor(n(19), skip_if = "fields::is_default", decode_with = "fields::expiring_flag")]
-    pub can_cancel: bool,
     /// From a slot: what its next Hit would find.
     #[cbor(n(20), skip_if = "fields::is_default")]
     pub readiness: Readiness,

@@ -19,7 +19,6 @@ impl MessageSummary<'_> {
         let id = match self.0 {
             Message::EndHit(end) => end.hit,
             Message::Ending(ending) => ending.hit,
-            Message::PortableBacklog(_) => return None,
             Message::Relay(relay) if matches!(relay.command(), Some(Ok(Command::EndHit | Command::Ending))) => {
                 return MessageSummary(&relay.message()?.ok()?).hit();
             }

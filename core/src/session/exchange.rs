@@ -8,7 +8,6 @@ use super::Session;
 use crate::protocol::calls::Calls;
 use crate::protocol::limits::WINDOW_BYTES;
 use crate::protocol::message::{Channel, Left, Opened, Packet};
-use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{BufferedData, Piece, Receiver, Sender};
 use crate::protocol::{Moment, Status};
 
@@ -126,19 +125,11 @@ impl Session {
     /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new
     /// request can begin.
     pub fn room(&self) -> Option<usize> {
-        if self.exchange.is_complete || self.outcome().is_some() || self.must_await_reply() {
+        if self.exchange.is_complete || self.outcome().is_some() {
             None
         } else {
             self.exchange.requests.room()
         }
-    }
-
-    /// Rule S6: whether the next request must wait, because the slot might run it after a failure. If the Hit
-    /// starts over, its next slot gets the same requests before it has confirmed anything.
-    fn must_await_reply(&self) -> bool {
-        let is_confirmed = self.opened.as_ref().is_some_and(|opened| opened.fails_fast);
-        let may_send_ahead = (is_confirmed && !self.may_start_over()) || is_planted(Bug::SendsAheadUnconfirmed);
-        self.config.fails_fast && !may_send_ahead && self.is_outstanding() && !self.is_mid_request()
     }
 
     /// With [`fails_fast`](super::Config::fails_fast), the request that has failed. The later ones never run, even if

@@ -127,7 +127,7 @@ impl Session {
         }
         self.exchange.on_new_route(now);
         let requests = &mut self.exchange.requests;
-        let taken = requests.on_new_route(now, opened.ack, opened.takes_late && old_route_works);
+        let taken = requests.on_new_route(now, opened.ack, old_route_works);
         self.opened = Some(opened);
         self.on_send_event(now, SendEvent::Opened);
         self.on_slot_message(now);

@@ -107,9 +107,8 @@ impl Bench {
     pub(super) fn opened(&self) -> Opened {
         Opened {
             reports_exit: false,
-            fails_fast: self.hit.config.fails_fast,
+            fails_fast: None,
             calls: None,
-            takes_origin: true,
             hit: key(),
             attach: self.hit.numbers.attach(),
             attempt: self.hit.numbers.attempt(),
@@ -121,8 +120,7 @@ impl Bench {
                 worker: WorkerId(1),
                 number: 1,
             },
-            takes_late: true,
-            server_speaks_first: self.hit.config.server_speaks_first,
+            takes_late: None,
             first_seq: if self.hit.numbers.client() == 0 { 1 } else { 5 },
             ack: AckPoint {
                 seq: if self.hit.numbers.client() == 0 { 1 } else { 5 },

@@ -235,7 +235,7 @@ impl WorkerFile {
         Some(self.0.header().text(PROGRAM, PROGRAM_WORDS)).filter(|name| !name.is_empty())
     }
 
-    /// The hash of the worker's command and directory; `None` if that is unknown, as with release 0.17.0.
+    /// The hash of the worker's command and directory; `None` if the worker has not recorded it.
     pub(in crate::runtime) fn command(&self) -> Option<NonZeroU64> {
         NonZeroU64::new(self.0.header().load(COMMAND))
     }

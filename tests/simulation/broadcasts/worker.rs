@@ -293,7 +293,6 @@ impl Worker {
             start_ticks: 1,
             term: self.known.unwrap_or_default(),
             leaves: self.left,
-            can_cancel: true,
             ..Register::default()
         })
     }

@@ -97,7 +97,6 @@ fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
         Bug::StaysOnDeadRoute,
         Bug::TrustsUnreportedCall,
         Bug::RunsAfterFailure,
-        Bug::SendsAheadUnconfirmed,
     ] {
         EVERY_USAGE.check_that_seeds_notice(bug);
     }

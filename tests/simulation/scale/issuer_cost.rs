@@ -67,7 +67,6 @@ fn roster(workers: u32) -> Message {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
-        can_cancel: true,
         reentry: None,
     });
     Message::Roster(Roster {

@@ -230,7 +230,10 @@ pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
                 _ => Route::Broker,
             };
             if index == SUBJECT {
-                world.judge.on_client_read(world.net.now, &delivery.message);
+                let server_speaks_first = client.session.config.server_speaks_first;
+                world
+                    .judge
+                    .on_client_read(world.net.now, &delivery.message, server_speaks_first);
             }
             client
                 .session

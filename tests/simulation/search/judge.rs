@@ -132,7 +132,7 @@ impl Judge {
         self.was_accepted |= !matches!(message, Message::Placement(placement) if placement.refusal.is_some());
     }
 
-    pub(super) fn on_client_read(&mut self, now: Moment, message: &Message) {
+    pub(super) fn on_client_read(&mut self, now: Moment, message: &Message, server_speaks_first: bool) {
         if !self.has_withdrawn {
             self.on_news(now, message);
         }
@@ -140,7 +140,7 @@ impl Judge {
         if is_of_slot || matches!(message, Message::Placement(placement) if placement.silent_slot.is_some()) {
             self.accounted_at = now;
         }
-        if matches!(message, Message::Opened(opened) if opened.server_speaks_first) {
+        if server_speaks_first && matches!(message, Message::Opened(_)) {
             self.request = Request::InData;
         }
         let Message::Placement(placement) = message else { return };

@@ -98,7 +98,6 @@ pub fn samples() -> Vec<Sample> {
     .collect()
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of samples")]
 fn registry() -> Vec<Sample> {
     let last = LastHit {
         key: HIT,
@@ -131,7 +130,6 @@ fn registry() -> Vec<Sample> {
         is_private: true,
         layout: None,
         is_quiet: false,
-        can_cancel: true,
         readiness: Readiness::Resetting,
         reentry: Some(Reentry {
             first: Incarnation(7),
@@ -229,7 +227,6 @@ fn opening() -> Vec<Sample> {
     let one_shot = Open {
         queue: true,
         moves: true,
-        close_after: true,
         packet: whole(1, "Hello"),
         ..open()
     };
@@ -288,7 +285,6 @@ fn opening() -> Vec<Sample> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of samples")]
 fn answers() -> Vec<Sample> {
     let attempt = Attempt(2);
     let placement = Placement {
@@ -374,16 +370,6 @@ fn answers() -> Vec<Sample> {
             }),
         ),
         sample(
-            "WITHDRAW.backlog",
-            Message::PortableBacklog(PortableBacklog {
-                hit: HIT,
-                report: BacklogReport {
-                    full: vec!["cad".into()],
-                    ..BacklogReport::default()
-                },
-            }),
-        ),
-        sample(
             "BACKLOG",
             Message::Backlog(BacklogReport {
                 listener: 9,
@@ -423,17 +409,13 @@ fn openings() -> Vec<Sample> {
             "ipc:///tmp/zhit-1000/c/alpha/s3.2".into(),
             "tcp://192.0.2.1:7001".into(),
         ],
-        takes_late: true,
-        server_speaks_first: true,
+        takes_late: Some(true),
         offer: Some(Offer {
             pool: "default".into(),
             timeout_ms: 1000,
             ended: Some(HitKey::from_bytes([9; 16])),
-            takes_wait: true,
-            takes_trace: false,
         }),
-        takes_origin: true,
-        fails_fast: true,
+        fails_fast: Some(true),
         reports_exit: true,
         calls: Some(CALLS),
         pool: None,
@@ -669,7 +651,6 @@ fn layout_state() -> LayoutState {
         earlier_reloads: vec![2, 3],
         outcome: Outcome::Refused,
         cause: "the server exited".into(),
-        knows_layout_only: true,
         is_applied: true,
         is_settling: false,
         note: String::new(),
@@ -775,11 +756,8 @@ fn pong() -> Pong {
                 is_outdated: true,
                 restart: "slots 4 (now 2)".into(),
             }],
-            knows_layout_only: true,
             has_refused: true,
-            knows_private_listeners: false,
             listeners: Vec::new(),
-            knows_inventory: false,
             unreachable_hosts: None,
         })),
         has_broadcasts: true,
@@ -938,7 +916,7 @@ pub fn large_samples() -> Vec<Sample> {
         exit: None,
     };
     let opened = Opened {
-        fails_fast: true,
+        fails_fast: Some(true),
         calls: Some(CALLS),
         hit: HIT,
         attach: Attach(1),
@@ -958,10 +936,8 @@ pub fn large_samples() -> Vec<Sample> {
             stopped: false,
         },
         endpoints: vec!["e".repeat(ENDPOINT_BYTES_MAX); ENDPOINTS_MAX],
-        takes_late: true,
-        server_speaks_first: false,
+        takes_late: Some(true),
         offer: None,
-        takes_origin: true,
         reports_exit: false,
     };
     let many = Packet {

@@ -1599,8 +1599,8 @@ fn a_postponed_open_of_a_guest_keeps_its_place() {
 }
 
 #[test]
-fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
-    use crate::protocol::message::{BacklogReport, PoolQueue, PortableBacklog};
+fn a_guest_reports_waiting_callers_only_for_its_pools() {
+    use crate::protocol::message::{BacklogReport, PoolQueue};
     let mut report = BacklogReport {
         listener: 7,
         ..BacklogReport::default()
@@ -1610,18 +1610,13 @@ fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
         waiting: 3,
     };
     report.usage.queues = vec![queue("default"), queue("forbidden")];
-    let portable = Message::PortableBacklog(PortableBacklog {
-        hit: key(7),
-        report: report.clone(),
-    });
-    for message in [Message::Backlog(report), portable] {
-        let mut bench = Bench::new();
-        let from = peer("web").public();
-        let key = bench.admit("web", AccessRole::Client, None);
-        bench
-            .machine
-            .on_public_message(bench.now, from, Some(key), message, &mut bench.out);
-        let counted: Vec<_> = bench.machine.shared.backlogs.lengths().cloned().collect();
-        assert_eq!(counted, [queue("default")]);
-    }
+    let message = Message::Backlog(report);
+    let mut bench = Bench::new();
+    let from = peer("web").public();
+    let key = bench.admit("web", AccessRole::Client, None);
+    bench
+        .machine
+        .on_public_message(bench.now, from, Some(key), message, &mut bench.out);
+    let counted: Vec<_> = bench.machine.shared.backlogs.lengths().cloned().collect();
+    assert_eq!(counted, [queue("default")]);
 }

@@ -231,7 +231,6 @@ fn a_new_broker_is_noticed_and_late_messages_of_the_old_one_are_ignored() {
     // The old broker was stopped, and now resumes.
     for message in [
         Message::News(News {
-            knows_want: true,
             is_drained: false,
             term: Term(10),
             workers: 1,

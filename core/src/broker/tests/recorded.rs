@@ -174,7 +174,6 @@ fn each_meaning_has_its_own_variant() {
             Message::ListBroadcasts(_) => "list broadcasts",
             Message::Withdraw(_) => "withdraw",
             Message::TurnedAway(_) => "turned away",
-            Message::PortableBacklog(_) => "backlog",
             Message::Ask(_) => "ask",
             Message::PullOutput(_) => "pull",
             Message::Confirm(_) => "confirm",

@@ -17,18 +17,8 @@ fn sent(bench: &mut Bench) -> Vec<String> {
 
 /// OPENED with endpoints.
 fn opened(bench: &Bench) -> Message {
-    resumed_with(true, bench)
-}
-
-/// The answer to the newest OPEN from a slot that drops bytes that arrive late on the other route.
-fn resumed(bench: &Bench) -> Message {
-    resumed_with(false, bench)
-}
-
-fn resumed_with(takes_late: bool, bench: &Bench) -> Message {
     Message::Opened(crate::protocol::message::Opened {
         endpoints: vec!["tcp://10.0.0.1:7430".to_owned(), "ipc:///run/members/w1.1".to_owned()],
-        takes_late,
         ..bench.opened()
     })
 }
@@ -73,7 +63,7 @@ fn direct_client() -> Bench {
     bench.step(DIRECT_AFTER);
     bench.hit.on_direct_route(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
-    let answer = resumed(&bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
     assert!(bench.hit.is_direct());
     bench.out.clear();
@@ -95,13 +85,9 @@ fn the_direct_route_is_used_only_after_an_answer_of_the_slot() {
     bench.write();
     bench.hit.flush(bench.now, &mut bench.out);
     assert_eq!(sent(&mut bench), ["DATA BROKER", "OPEN DIRECT"]);
-    let answer = resumed(&bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
-    assert_eq!(
-        sent(&mut bench),
-        ["DATA DIRECT"],
-        "the slot ignores these bytes if they arrive through the broker"
-    );
+    assert!(bench.hit.is_direct());
 }
 
 #[test]
@@ -112,7 +98,7 @@ fn bytes_on_the_old_route_arrive_before_more_are_sent_directly() {
     bench.hit.on_direct_route(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
     bench.out.clear();
-    let answer = resumed_with(true, &bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
     bench.write();
     bench.hit.flush(bench.now, &mut bench.out);
@@ -146,7 +132,7 @@ fn after_a_lost_direct_connection_the_hit_resumes_through_the_broker() {
     bench.hit.on_direct_lost(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
     assert_eq!(sent(&mut bench), ["OPEN BROKER"]);
-    bench.receive(resumed(&bench));
+    bench.receive(opened(&bench));
     assert_eq!(
         sent(&mut bench),
         ["DATA BROKER"],
@@ -290,7 +276,7 @@ fn with_route_direct_no_request_goes_through_the_broker() {
     bench.hit.on_direct_route(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
     assert_eq!(sent(&mut bench), ["OPEN DIRECT"]);
-    let answer = resumed(&bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
     assert_eq!(sent(&mut bench), ["DATA DIRECT"]);
 }
@@ -301,16 +287,16 @@ fn with_route_direct_a_lost_connection_is_made_again() {
     bench.receive(opened(&bench));
     bench.hit.on_direct_route(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
-    let answer = resumed(&bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
     bench.hit.on_direct_lost(bench.now);
     bench.out.clear();
     bench.hit.flush(bench.now, &mut bench.out);
-    bench.receive(resumed(&bench));
+    bench.receive(opened(&bench));
     assert_eq!(sent(&mut bench), ["OPEN BROKER"], "no request goes through the broker");
     bench.hit.on_direct_route(bench.now);
     bench.hit.flush(bench.now, &mut bench.out);
-    let answer = resumed(&bench);
+    let answer = opened(&bench);
     receive_direct(&mut bench, answer);
     assert_eq!(sent(&mut bench), ["OPEN DIRECT", "DATA DIRECT"]);
 }

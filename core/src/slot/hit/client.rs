@@ -97,7 +97,7 @@ impl Hit {
 
     /// Whether none of the client's further requests may start (rule S6).
     pub(super) const fn is_stopped_by_failure(&self) -> bool {
-        self.opened.fails_fast && self.client.has_failed
+        self.lease.fails_fast && self.client.has_failed
     }
 
     /// Whether the client still has a copy of everything it sent, and would ask for another slot (rule O3).
@@ -297,9 +297,10 @@ impl Hit {
             self.opened.attach = reattach.attach;
             self.opened.client = reattach.client;
             self.opened.attempt = reattach.attempt;
-            self.opened.fails_fast = reattach.fails_fast;
+            self.opened.fails_fast = Some(reattach.fails_fast);
             self.opened.pool = Some(registration.me.pool.clone());
             self.lease.timeout_ms = reattach.timeout_ms;
+            self.lease.fails_fast = reattach.fails_fast;
             self.lease.trace = reattach.trace;
             if let Some(label) = &reattach.label {
                 self.lease.label.clone_from(label);

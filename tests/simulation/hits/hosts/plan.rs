@@ -137,11 +137,6 @@ pub(super) fn fails(key: HitKey, request: Request) -> bool {
     (usize::from(key.as_bytes()[1]) + request.client + request.index).is_multiple_of(5)
 }
 
-/// Whether this host drops the fields of this Hit that the previous release does not know, as its broker would.
-pub(super) fn drops_new_fields(key: HitKey, host: usize) -> bool {
-    (usize::from(key.as_bytes()[2]) + host).is_multiple_of(3)
-}
-
 impl ClientPlan {
     pub(super) fn fails_fast(&self) -> bool {
         !self.is_caller && !self.makes_call() && !self.key.as_bytes()[3].is_multiple_of(3)

@@ -9,7 +9,7 @@ use zhit_core::state::{SlotState, Step, WorkerState};
 
 use super::books::{Books, Request, Run};
 use super::network::{End, Line, Network, Process, line_of};
-use super::plan::{POOL, START, drops_new_fields, fails};
+use super::plan::{POOL, START, fails};
 
 /// The chance in percent that a program fails to save its work.
 const FAILED_SAVES: f64 = 30.0;
@@ -18,18 +18,6 @@ const FAILED_SAVES: f64 = 30.0;
 pub(super) fn slot_of(endpoint: &str) -> usize {
     let (_, index) = endpoint.split_once("://").expect("an endpoint");
     index.parse().expect("the index of a slot")
-}
-
-/// The message as the broker of this host passes it to a slot.
-fn as_forwarded(mut message: Message, host: usize) -> Message {
-    if drops_new_fields(message.head().hit, host) {
-        match &mut message {
-            Message::Open(open) => open.fails_fast = false,
-            Message::Attach(attach) => attach.fails_fast = false,
-            _ => {}
-        }
-    }
-    message
 }
 
 struct Thread {
@@ -130,7 +118,6 @@ impl Worker {
                 .on_direct(network.now, network.peer(line), &message, &mut out);
             thread.perform(network, books, out);
         } else if let Some(thread) = self.threads.iter_mut().find(|thread| thread.lines.contains(&line)) {
-            let message = as_forwarded(message, thread.place.0);
             thread.slot.on_message(network.now, message, &mut out);
             thread.perform(network, books, out);
         }

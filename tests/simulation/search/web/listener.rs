@@ -249,7 +249,7 @@ fn on_message(world: &mut World, message: Message) {
         Message::Recall(_) => _ = world.send(LISTENER, Node::Broker(0), message),
         _ if listener.hit != Some(message.head().hit) => {}
         _ if matches!(listener.phase, Phase::Waiting { .. } | Phase::Relaying(_)) => {
-            world.judge.on_client_read(world.net.now, &message);
+            world.judge.on_client_read(world.net.now, &message, false);
             client
                 .session
                 .on_message(world.net.now, Route::Broker, message, &mut client.outbox);

@@ -131,7 +131,6 @@ fn enrolled(worker: u32, pool: &str) -> ListedWorker {
         pool: pool.to_owned(),
         draining: worker == 2,
         is_private: worker == 2,
-        can_cancel: true,
         reentry: None,
     }
 }
@@ -388,7 +387,6 @@ fn mesh() -> Vec<Sample> {
         term: TERM,
         workers: 3,
         pools: vec![pool("cad", 8, 2), pool("default", 4, 4)],
-        knows_want: true,
         is_drained: true,
     };
     let cad = || "cad".to_owned();

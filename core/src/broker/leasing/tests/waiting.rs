@@ -82,7 +82,6 @@ impl Bench {
             term: Term(1),
             workers: 1,
             pools: pools.clone(),
-            knows_want: true,
             is_drained: false,
         };
         self.machine.handle(self.now, &mut self.out, |machine| {
