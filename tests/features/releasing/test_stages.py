@@ -88,7 +88,7 @@ def test_a_change_repeats_only_the_stages_that_depend_on_it(checkout):
     checkout.run()
     assert checkout.ran() == ["packaging/check-dependencies advisories"]
     everything = [*RUST, *BUILD, *REPLAY, *TIER]
-    assert checkout.due(RUST="2") == everything
+    assert checkout.due(RUST="2") == [*everything, "kubernetes"]
     checkout.commit()
     without_search = [name for name in TIER if name != "search"]
     for path, due in {
@@ -103,8 +103,9 @@ def test_a_change_repeats_only_the_stages_that_depend_on_it(checkout):
         "tests/replay_previous_release.py": REPLAY,
         "python/zhit/pool.py": [*BUILD, *REPLAY, *without_search],
         "libraries/c/zhit.h": [*RUST, *BUILD, *REPLAY, *without_search],
-        "src/worker/crashes.rs": [*RUST, *BUILD, *REPLAY, *without_search],
-        "src/runtime/state.rs": everything,
+        "src/worker/crashes.rs": [*RUST, *BUILD, *REPLAY, *without_search, "kubernetes"],
+        "src/runtime/state.rs": [*everything, "kubernetes"],
+        "Cargo.lock": [*everything, "kubernetes"],
         "a new file": everything,
         "examples/kubernetes/zhit.yaml": [*RUST, *BUILD, *REPLAY, *without_search, "kubernetes"],
     }.items():
