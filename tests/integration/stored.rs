@@ -17,18 +17,23 @@ fn stored(name: &str) -> String {
 #[test]
 fn each_cluster_of_a_layout_opens_whole() {
     let host = Host::new();
-    for (cluster, hosts_guests_pools) in [
-        ("desk", [0, 0, 6]),
-        ("shop", [2, 1, 1]),
-        ("farm", [3, 0, 1]),
-        ("attic", [0, 0, 1]),
+    for (file, cluster, hosts_guests_pools) in [
+        ("layout.yaml", "desk", [0, 0, 6]),
+        ("layout.yaml", "shop", [2, 1, 1]),
+        ("layout.yaml", "farm", [3, 0, 1]),
+        ("layout.yaml", "attic", [0, 0, 1]),
+        ("layout-0.18.0.yaml", "desk", [0, 0, 8]),
+        ("layout-0.18.0.yaml", "demo", [3, 0, 1]),
+        ("layout-0.18.0.yaml", "shop", [2, 2, 1]),
+        ("layout-0.18.0.yaml", "farm", [3, 0, 1]),
+        ("layout-0.18.0.yaml", "attic", [0, 0, 1]),
     ] {
-        let check = host.zhit(&["--cluster", cluster, "check", "--json", &stored("layout.yaml")]);
+        let check = host.zhit(&["--cluster", cluster, "check", "--json", &stored(file)]);
         // This machine lacks the hosts' secret keys.
         let check = check.arg("--no-strict");
         let checked: Value = serde_json::from_str(&check.run().code(0).text()).expect("JSON");
         let counts = ["hosts", "guests", "pools"].map(|key| checked[key].as_u64().expect(key));
-        assert_eq!(counts, hosts_guests_pools, "{cluster}");
+        assert_eq!(counts, hosts_guests_pools, "{cluster} in {file}");
     }
 }
 
@@ -47,12 +52,23 @@ fn a_pool_of_that_layout_serves() {
 #[test]
 fn a_key_has_the_same_public_key() {
     let host = Host::new();
-    let key = host.room().join("key");
-    // Git does not store that only the owner may read it.
-    fs::copy(stored("key"), &key).expect("a copy");
-    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("a mode");
-    let shown = host.zhit(&["keygen", "-y", "--key"]).arg(&key).run().code(0);
-    shown.wrote("zhit1pz80eecfn8xv6z5nlhy6eyeegrazmpvwd0dt3zzl9hjws5j9rvjqfmrcna\n");
+    for (file, public) in [
+        (
+            "key",
+            "zhit1pz80eecfn8xv6z5nlhy6eyeegrazmpvwd0dt3zzl9hjws5j9rvjqfmrcna\n",
+        ),
+        (
+            "key-0.18.0",
+            "zhit1q3lh5my926p57mjanwfr4uyf8zwsc4haf5whrfq7qayvdsnlf52qwmsw7x\n",
+        ),
+    ] {
+        let key = host.room().join(file);
+        // Git does not store that only the owner may read it.
+        fs::copy(stored(file), &key).expect("a copy");
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("a mode");
+        let shown = host.zhit(&["keygen", "-y", "--key"]).arg(&key).run().code(0);
+        shown.wrote(public);
+    }
 }
 
 #[test]
