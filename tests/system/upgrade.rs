@@ -5,13 +5,14 @@ use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::thread;
 
 use harness::Test;
 use rustix::process::Signal;
 use support::cluster::{Cluster, addresses};
 use support::host::{Host, NEVER, Process, eventually};
 use support::reports::{id_of_hit, wait_for_text};
-use support::site::{Client, Reply, SocketHost, compile, server, text};
+use support::site::{Client, Reply, SocketHost, compile, listen, server, text};
 
 use crate::tls::{self, Encrypted};
 use crate::{needs, path_of, prepared, python, release};
@@ -39,6 +40,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_new_broker_replaces_an_old_one_that_is_killed),
         upgrade(an_old_broker_replaces_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
+        upgrade(a_full_pool_serves_the_callers_of_both_releases),
         upgrade(a_stream_between_releases_has_no_limit),
         upgrade(nothing_runs_after_a_failure_with_any_mix_of_releases),
         prepared(
@@ -439,6 +441,51 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
         cluster.hosts[serves].take_worker().end_by(Signal::TERM).code(0);
     }
     cluster.hosts.into_iter().for_each(Host::stop);
+}
+
+/// The listener beside the pool belongs to the other release, so permits and RECALL cross releases too.
+fn a_full_pool_serves_the_callers_of_both_releases(old: &str) {
+    const CALLERS: usize = 8;
+    const HITS: usize = 10;
+    for (pool, other) in [(old, NEW), (NEW, old)] {
+        let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
+        for (host, program) in cluster.hosts.iter_mut().zip([pool, other]) {
+            host.install(program);
+            host.start_broker(&[]);
+        }
+        start_workers(&mut cluster.hosts[0], 1, NOTES);
+        cluster.hosts[0].wait_for_slots(SLOTS);
+        cluster.wait_until_connected();
+        cluster.hosts[0].install(other);
+        let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
+        let listeners = [alpha, beta].map(|host| listen(host, "socket", &["--wait", NEVER]));
+        let occupy = |_| {
+            let mut caller = Client::connect(&alpha.room().join("socket"));
+            assert_eq!(text(caller.ask(b"x")), "x");
+            caller
+        };
+        let occupants: Vec<Client> = (0..SLOTS).map(occupy).collect();
+        thread::scope(|scope| {
+            // The first host's callers wait alone, which earns their listener a permit. The second host's revoke it.
+            for (index, host) in [alpha, beta].into_iter().enumerate() {
+                let socket = host.room().join("socket");
+                for socket in std::iter::repeat_n(socket, CALLERS) {
+                    scope.spawn(move || {
+                        (0..HITS).for_each(|_| assert_eq!(text(Client::connect(&socket).ask(b"x")), "x"))
+                    });
+                }
+                alpha.wait_for("the waiting callers", |pong| {
+                    pong.queued as usize == (index + 1) * CALLERS
+                });
+            }
+            drop(occupants);
+        });
+        assert_each_ran_once(&notes(alpha), SLOTS as usize + 2 * CALLERS * HITS, b"x");
+        for listener in listeners {
+            listener.end_by(Signal::TERM).code(0);
+        }
+        cluster.stop();
+    }
 }
 
 fn either_release_cancels_a_broadcast_on_the_other(old: &str) {
