@@ -6,7 +6,7 @@ use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use zhit_core::broker::{Action, Config, Machine};
 use zhit_core::protocol::head::{Command, Head};
 use zhit_core::protocol::mesh::LayoutDigest;
-use zhit_core::protocol::message::{AckPoint, Direction, Open, Packet, Register};
+use zhit_core::protocol::message::{AckPoint, Direction, Open, Packet, Register, Search, Terms};
 use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Term, WorkerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -42,9 +42,6 @@ fn open(key: HitKey) -> Message {
         hit: key,
         attach: Attach(1),
         attempt: Attempt(1),
-        queue: true,
-        ttl_ms: 15_000,
-        pool: "default".to_owned(),
         packet: Packet {
             ack: AckPoint {
                 seq: 1,
@@ -53,6 +50,15 @@ fn open(key: HitKey) -> Message {
             },
             seq: 1,
             ..Packet::default()
+        },
+        terms: Terms {
+            ttl_ms: 15_000,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        search: Search {
+            queue: true,
+            ..Search::default()
         },
         ..Open::default()
     })

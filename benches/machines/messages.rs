@@ -5,7 +5,7 @@ use std::hint::black_box;
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
 use zhit_core::protocol::head::Head;
-use zhit_core::protocol::message::{AckPoint, Channel, Data, Direction, Open, Packet, Segment};
+use zhit_core::protocol::message::{AckPoint, Channel, Data, Direction, Open, Packet, Search, Segment, Terms};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status};
 
 /// A request of this length.
@@ -42,10 +42,16 @@ fn open() -> Message {
         hit: HitKey::from_bytes([1; 16]),
         attach: Attach(1),
         attempt: Attempt(1),
-        queue: true,
-        ttl_ms: 15_000,
-        pool: "default".to_owned(),
         packet: packet(64),
+        terms: Terms {
+            ttl_ms: 15_000,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        search: Search {
+            queue: true,
+            ..Search::default()
+        },
         ..Open::default()
     })
 }

@@ -17,6 +17,7 @@
 //! | `clusters` | notices senders of another cluster |
 //! | `operations` | reloads, drains and resumes the host |
 //! | `guests` | authorises the messages of guests, other hosts and other local users |
+//! | `vetting` | corrects the fields of OPEN that its sender may not choose |
 //! | `report` | describes the host for `zhit ping` |
 
 mod backlogs;
@@ -46,6 +47,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod totals;
+mod vetting;
 mod wants;
 
 use std::collections::BTreeSet;
@@ -61,6 +63,7 @@ use registry::Registry;
 use report::Report;
 use shared::Shared;
 use totals::Totals;
+use vetting::{Sender, Vetted};
 
 use crate::key::PublicKey;
 use crate::permissions::Access;
@@ -69,7 +72,7 @@ use crate::protocol::ids::Side;
 use crate::protocol::limits::UNUSED_BROKER_LIFETIME;
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    Admitted, BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall,
+    Admitted, BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, OperatorOrder, Recall,
     Records, RefusalReason, TurnedAway, Watch,
 };
 use crate::protocol::mutation::{Bug, is_planted};
@@ -238,10 +241,14 @@ impl Machine {
     }
 
     /// Handles a message from another local user in the services' group. Such users may not manage the host.
-    pub fn on_group_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
+    pub fn on_group_message(&mut self, now: Moment, from: Peer, message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            if guests::authorise_group_user(&mut machine.shared, &machine.leasing, from, &mut message) {
-                machine.dispatch(from, message);
+            if !guests::authorise_group_user(&mut machine.shared, &machine.leasing, from, &message) {
+                return;
+            }
+            match message {
+                Message::Open(open) => machine.on_open(from, Vetted::new(open, Sender::GroupUser)),
+                message => machine.dispatch(from, message),
             }
         });
     }
@@ -288,7 +295,7 @@ impl Machine {
                     self.guests.end_if_forbidden(&mut self.leasing, shared, last.key);
                 }
             }
-            Message::Open(open) => self.on_open(from, String::new(), open),
+            Message::Open(open) => self.on_open(from, Vetted::new(open, Sender::OwnUser)),
             Message::TurnedAway(TurnedAway { pool, .. }) => {
                 if !shared.registry.hides(&pool, from) {
                     let slots = shared.registry.count(&pool).slots;
@@ -328,8 +335,8 @@ impl Machine {
         }
     }
 
-    /// Handles OPEN. `owner` is the layout's name for the sender's key, or empty if there is no key.
-    fn on_open(&mut self, from: Peer, owner: String, open: Open) {
+    fn on_open(&mut self, from: Peer, open: Vetted) {
+        let open = open.into_open();
         self.last_used_at = self.shared.now;
         if open.attach == Attach::NONE {
             // Attach number 0 would open a Hit without a client. The slot would have nobody to answer, and the Hit
@@ -337,10 +344,11 @@ impl Machine {
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         }
         let registry = &self.shared.registry;
-        if registry.hides(&open.pool, from) || (open.needs_public_pool && registry.is_private(&open.pool)) {
+        if registry.hides(&open.terms.pool, from)
+            || (open.terms.needs_public_pool && registry.is_private(&open.terms.pool))
+        {
             return self.shared.refuse(from, &open, RefusalReason::Forbidden);
         }
-        let open = Open { owner, ..open };
         self.leasing.on_open(&mut self.shared, from, open);
     }
 
@@ -448,13 +456,31 @@ impl Machine {
             if guests.knows(key) {
                 mesh.compare_cluster(shared, from, &message);
             }
-            if let Some(owner) = guests.authorise(shared, leasing, from, key, &mut message) {
-                machine.dispatch_public(from, owner, message);
+            let Some(sender) = guests.authorise(shared, leasing, from, key, &mut message) else {
+                return;
+            };
+            match message {
+                Message::Open(open) => {
+                    let open = Vetted::new(open, sender);
+                    machine.on_public_open(from, open);
+                }
+                message => machine.dispatch_public(from, message),
             }
         });
     }
 
-    fn dispatch_public(&mut self, from: Peer, owner: String, message: Message) {
+    fn on_public_open(&mut self, from: Peer, vetted: Vetted) {
+        let open = vetted.open();
+        if open.may_start_hit() && self.shared.is_other_host(&open.search.wanted_host) {
+            // The client will resolve the address again, and try another host unless its request may have run (rule
+            // E2). If it was trying to resume a Hit, that Hit is lost, because the Hit's host is gone.
+            let records = (!is_planted(Bug::StrangerRefuses)).then_some(Records::OfOtherHost);
+            return self.shared.refuse_with(from, open, RefusalReason::Leaving, records);
+        }
+        self.on_open(from, vetted);
+    }
+
+    fn dispatch_public(&mut self, from: Peer, message: Message) {
         let shared = &mut self.shared;
         match message {
             Message::Greet(greeting) => self.mesh.on_greet(shared, from, &greeting),
@@ -476,22 +502,10 @@ impl Machine {
                 );
                 shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
             }
-            // The client will resolve the address again, and try another host unless its request may have run (rule
-            // E2). If it was trying to resume a Hit, that Hit is lost, because the Hit's host is gone.
-            Message::Open(open) if open.may_start_hit() && shared.is_other_host(&open.wanted_host) => {
-                let records = (!is_planted(Bug::StrangerRefuses)).then_some(Records::OfOtherHost);
-                shared.refuse_with(from, &open, RefusalReason::Leaving, records);
-            }
             Message::Withdraw(withdraw)
                 if shared.is_other_host(&withdraw.wanted_host) && !is_planted(Bug::StrangerConfirms) =>
             {
                 shared.confirm_withdrawal(from, &withdraw, Records::OfOtherHost);
-            }
-            // This client is on another host, so workers here can neither watch its process nor make offers to it.
-            Message::Open(mut open) => {
-                open.process = None;
-                open.listener = 0;
-                self.on_open(from, owner, open);
             }
             // MANAGE is never relayed, so the connection's key identifies the sender.
             Message::Withdraw(_) | Message::TurnedAway(_) | Message::Backlog(_) | Message::Manage(_) => {

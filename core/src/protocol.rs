@@ -21,6 +21,7 @@ pub mod mesh;
 pub mod message;
 mod methods;
 pub mod mutation;
+mod open;
 mod operations;
 mod overloads;
 mod pace;

@@ -10,8 +10,8 @@ use crate::protocol::calls::Calls;
 use crate::protocol::head::Head;
 use crate::protocol::limits::{TTL, TTL_MAX};
 use crate::protocol::message::{
-    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, ProcessIdentity, Readiness,
-    Register, Released, State,
+    Close, CloseReason, ClosedReason, DeclineReason, Declined, Grant, Offer, Open, Opened, Probe, ProcessIdentity,
+    Readiness, Register, Released, Source, State, Terms,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::{earliest, milliseconds};
@@ -25,7 +25,7 @@ mod invariants;
 mod registration;
 pub mod turn;
 
-pub use hit::{End, Hit, NextHandler, PassedClient, Reply, RequestProgress, Resume, Running};
+pub use hit::{End, Hit, Lease, NextHandler, Reply, RequestProgress, Resume, Running};
 use registration::Registration;
 
 /// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most
@@ -169,22 +169,31 @@ impl Slot {
         if !is_idle || self.registration.is_draining() || self.registration.broker.is_none() {
             return None;
         }
-        let last = self.last_hit.as_ref();
+        let last = self.last_hit.as_ref().map(|hit| hit.lease());
         let open = Open {
             hit: key()?,
             attach: Attach::FIRST,
-            ttl_ms: milliseconds(TTL),
-            timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
-            server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
-            is_socket_caller: true,
-            // Only the broker can waive this (rule Q4).
-            needs_program: true,
-            listener: last.map_or(0, |hit| hit.lease().listener),
+            terms: Terms {
+                ttl_ms: milliseconds(TTL),
+                timeout_ms: last.map_or(0, |lease| lease.terms.timeout_ms),
+                server_speaks_first: last.is_some_and(|lease| lease.terms.server_speaks_first),
+                is_socket_caller: true,
+                ..Terms::default()
+            },
+            source: Source {
+                listener: last.map_or(0, |lease| lease.source.listener),
+                ..Source::default()
+            },
+            grant: Grant {
+                // Only the broker can waive this (rule Q4).
+                needs_program: true,
+                ..Grant::default()
+            },
             ..Open::default()
         };
         let offer = Offer {
             pool: self.registration.me.pool.clone(),
-            timeout_ms: open.timeout_ms,
+            timeout_ms: open.terms.timeout_ms,
             ended: None,
         };
         let opened = Opened {
@@ -326,15 +335,15 @@ impl Slot {
     /// Whether the pool is private, and the client is on another host or needs a public pool. The broker refuses such
     /// clients too, but one may have joined its queue before this pool existed.
     fn is_forbidden(&self, open: &Open) -> bool {
-        let is_local = open.host.is_empty() && open.owner.is_empty();
-        self.registration.me.is_private && (!is_local || open.needs_public_pool)
+        let is_local = open.source.host.is_empty() && open.grant.owner.is_empty();
+        self.registration.me.is_private && (!is_local || open.terms.needs_public_pool)
     }
 
     fn decline_reason(&self, open: &Open) -> Option<DeclineReason> {
         let is_ended = |(key, attach): &(HitKey, Attach)| *key == open.hit && open.attach <= *attach;
         match &self.hit {
             // Rule L17: a newer broker may have leased the Hit to another slot.
-            _ if open.term < self.registration.term() && !is_planted(Bug::AcceptsStaleTerm) => {
+            _ if open.grant.term < self.registration.term() && !is_planted(Bug::AcceptsStaleTerm) => {
                 Some(DeclineReason::StaleTerm)
             }
             _ if self.ended_hits.iter().any(is_ended) => Some(DeclineReason::Ended),
@@ -362,7 +371,7 @@ impl Slot {
         let reminders = if self.registration.is_draining() {
             None
         } else {
-            Some(open.reminders)
+            Some(open.grant.reminders)
         };
         out.push(Action::Send(Message::Declined(Declined {
             hit: open.hit,
@@ -404,7 +413,7 @@ impl Slot {
             return self.decline(now, &open, reason, out);
         }
         if self.is_forbidden(&open) {
-            let why = if open.needs_public_pool {
+            let why = if open.terms.needs_public_pool {
                 open.private_pool_refusal()
             } else {
                 format!("pool {} serves only its own host", self.registration.me.pool)
@@ -413,12 +422,9 @@ impl Slot {
         }
         self.offer = None;
         self.report_end_at = None;
-        let Open {
-            attempt,
-            process,
-            is_socket_caller,
-            ..
-        } = open;
+        let attempt = open.attempt;
+        let process = open.source.process;
+        let is_socket_caller = open.terms.is_socket_caller;
         let opened = Opened {
             reports_exit: self.reports_exit,
             ..opened
@@ -437,12 +443,12 @@ impl Slot {
     /// The fields of OPENED for this lease, or `None` if the slot is not registered.
     fn opened(&self, open: &Open) -> Option<Opened> {
         let broker = self.registration.broker.as_ref()?;
-        let ttl = Duration::from_millis(open.ttl_ms.into()).clamp(self.registration.interval, TTL_MAX);
+        let ttl = Duration::from_millis(open.terms.ttl_ms.into()).clamp(self.registration.interval, TTL_MAX);
         Some(Opened {
             hit: open.hit,
             attach: open.attach,
             attempt: open.attempt,
-            term: broker.term.max(open.term),
+            term: broker.term.max(open.grant.term),
             dir: broker.dir,
             host: broker.host.clone(),
             slot: self.id(),
@@ -450,8 +456,8 @@ impl Slot {
             ttl_ms: milliseconds(ttl),
             endpoints: self.endpoints.clone(),
             takes_late: Some(true),
-            fails_fast: Some(open.fails_fast),
-            calls: (self.serves_methods && !open.is_socket_caller).then(Calls::default),
+            fails_fast: Some(open.terms.fails_fast),
+            calls: (self.serves_methods && !open.terms.is_socket_caller).then(Calls::default),
             ..Opened::default()
         })
     }

@@ -16,7 +16,7 @@ pub(super) fn log_lease(lease: &LeaseRecord) {
 pub(super) fn log_received(message: &Message) {
     match message {
         Message::Open(open) if !open.resume => {
-            debug!(hit = %open.hit.id(), pool = %open.pool, label = ?open.label, "a client asks for a slot");
+            debug!(hit = %open.hit.id(), pool = %open.terms.pool, label = ?open.caller.label, "a client asks for a slot");
         }
         Message::Declined(declined) => {
             debug!(hit = %declined.hit.id(), "the slot declined the lease: {}", declined.reason.describe());

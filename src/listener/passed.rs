@@ -8,7 +8,7 @@ use tracing::debug;
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::passed_connection::{Action, ConnectionView, Event, PassedConnection};
-use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::message::{CallerInfo, Opened};
 use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Moment, SocketFraming, WorkerInstance};
 use zhit_core::session::Config;
@@ -38,10 +38,12 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
         hit: opened.hit,
         framing: options.framing,
         idle_max: options.idle,
-        label: config.label.clone(),
-        trace: config.trace,
-        origin: config.origin.clone(),
-        waited_ms: milliseconds(waited).max(u32::from(!waited.is_zero())),
+        caller: CallerInfo {
+            label: config.label.clone(),
+            trace: config.trace,
+            origin: config.origin.clone(),
+            waited_ms: milliseconds(waited).max(u32::from(!waited.is_zero())),
+        },
     }
 }
 

@@ -243,8 +243,11 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
         panic!("no Hit")
     };
     let handover = passed::handover(&Opened::default(), &config, Duration::ZERO, &options);
-    assert_eq!([handover.label, handover.origin], ["web2", "web1 at 10.0.0.5"]);
+    assert_eq!(
+        [handover.caller.label, handover.caller.origin],
+        ["web2", "web1 at 10.0.0.5"]
+    );
     let (mut session, mut outbox) = (Session::open(now, HitKey::from_bytes([7; 16]), *config), Vec::new());
     session.on_tick(now, &mut outbox);
-    assert_matches!(&outbox[..], [(_, Message::Open(open))] if open.origin == "web1 at 10.0.0.5");
+    assert_matches!(&outbox[..], [(_, Message::Open(open))] if open.caller.origin == "web1 at 10.0.0.5");
 }

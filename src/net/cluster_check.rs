@@ -46,7 +46,7 @@ impl ClusterCheck {
         let mut named = message.clone();
         match &mut named {
             Message::Relay(relay) => relay.cluster.clone_from(&self.own),
-            Message::Open(open) => open.cluster.clone_from(&self.own),
+            Message::Open(open) => open.search.cluster.clone_from(&self.own),
             Message::Manage(manage) => manage.cluster.clone_from(&self.own),
             _ => {}
         }

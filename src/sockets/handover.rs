@@ -16,6 +16,7 @@ use rustix::net::{
     SendFlags, Shutdown, SocketAddrUnix, sockopt,
 };
 use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
+use zhit_core::protocol::message::CallerInfo;
 use zhit_core::protocol::{HitKey, SocketFraming, TraceId};
 
 use crate::net::{Interest, Poll};
@@ -57,44 +58,38 @@ pub struct Handover {
     pub framing: SocketFraming,
     /// End the Hit after this long without a request.
     pub idle_max: Option<Duration>,
-    /// The client's name for the Hit, which `zhit ping` shows.
-    pub label: String,
-    /// The caller's trace.
-    pub trace: TraceId,
-    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`.
-    pub origin: String,
-    /// How many milliseconds the client has waited in the listener.
-    pub waited_ms: u32,
+    /// The client, and how long it has waited in the listener.
+    pub caller: CallerInfo,
 }
 
 impl Handover {
     /// How long the caller may be silent until its first request is complete. Only TCP clients have such a limit.
     pub fn first_request_within(&self) -> Option<Duration> {
-        (!self.origin.is_empty()).then_some(FIRST_REQUEST_SILENCE_MAX)
+        (!self.caller.origin.is_empty()).then_some(FIRST_REQUEST_SILENCE_MAX)
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(FIXED_BYTES + self.label.len());
+        let mut bytes = Vec::with_capacity(FIXED_BYTES + self.caller.label.len());
         bytes.put_slice(self.hit.as_bytes());
         let flag = |flag: u8, is_set: bool| flag * u8::from(is_set);
-        let has_origin = !self.origin.is_empty();
-        let has_waited = self.waited_ms > 0;
+        let has_origin = !self.caller.origin.is_empty();
+        let has_waited = self.caller.waited_ms > 0;
         let raw = flag(RAW, self.framing == SocketFraming::Raw);
-        let has_trace = !self.trace.is_none();
+        let has_trace = !self.caller.trace.is_none();
         bytes.put_u8(raw | flag(HAS_ORIGIN, has_origin) | flag(HAS_WAITED, has_waited) | flag(HAS_TRACE, has_trace));
         let idle = self.idle_max.map_or(0, |most| most.as_millis().max(1));
         bytes.put_u32(u32::try_from(idle).unwrap_or(u32::MAX));
         if has_waited {
-            bytes.put_u32(self.waited_ms);
+            bytes.put_u32(self.caller.waited_ms);
         }
         if has_trace {
-            bytes.put_slice(&self.trace.0);
+            bytes.put_slice(&self.caller.trace.0);
         }
         if has_origin {
-            bytes.put_u16(self.origin.len() as u16);
-            bytes.put_slice(self.origin.as_bytes());
+            bytes.put_u16(self.caller.origin.len() as u16);
+            bytes.put_slice(self.caller.origin.as_bytes());
         }
-        bytes.put_slice(self.label.as_bytes());
+        bytes.put_slice(self.caller.label.as_bytes());
         bytes
     }
 
@@ -127,10 +122,12 @@ impl Handover {
             hit: HitKey::from_bytes(hit),
             framing,
             idle_max: (idle > 0).then(|| Duration::from_millis(idle.into())),
-            label: String::from_utf8_lossy(label).into_owned(),
-            trace,
-            origin: String::from_utf8_lossy(origin).into_owned(),
-            waited_ms,
+            caller: CallerInfo {
+                label: String::from_utf8_lossy(label).into_owned(),
+                trace,
+                origin: String::from_utf8_lossy(origin).into_owned(),
+                waited_ms,
+            },
         })
     }
 }
@@ -506,10 +503,12 @@ mod tests {
             hit: HitKey::from_bytes([7; 16]),
             framing: SocketFraming::Raw,
             idle_max: Some(Duration::from_secs(30)),
-            label: "page /a/ü".to_owned(),
-            trace: TraceId([9; 16]),
-            origin: "o".repeat(ORIGIN_BYTES_MAX),
-            waited_ms: 70_000,
+            caller: CallerInfo {
+                label: "page /a/ü".to_owned(),
+                trace: TraceId([9; 16]),
+                origin: "o".repeat(ORIGIN_BYTES_MAX),
+                waited_ms: 70_000,
+            },
         };
         pass(inbox.path(), theirs.as_fd(), &handover).unwrap();
         drop(theirs);
@@ -535,10 +534,10 @@ mod tests {
                 hit: HitKey::from_bytes([7; 16]),
                 framing,
                 idle_max: None,
-                label: "\0\x04web1/orders".to_owned(),
-                trace: TraceId::NONE,
-                origin: String::new(),
-                waited_ms: 0,
+                caller: CallerInfo {
+                    label: "\0\x04web1/orders".to_owned(),
+                    ..CallerInfo::default()
+                },
             };
             assert_eq!(handover.to_bytes(), bytes);
             assert_eq!(Handover::from_bytes(&bytes), Some(handover));
@@ -582,10 +581,7 @@ mod tests {
             hit: HitKey::from_bytes([7; 16]),
             framing: SocketFraming::Zhit,
             idle_max: None,
-            label: String::new(),
-            trace: TraceId::NONE,
-            origin: String::new(),
-            waited_ms: 0,
+            caller: CallerInfo::default(),
         };
         let pass = |path: &Path| pass(path, theirs.as_fd(), &handover);
         pass(inbox.path()).unwrap();

@@ -22,8 +22,8 @@ use zhit::runtime::state::WorkerFile;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, WINDOW_BYTES};
 use zhit_core::protocol::message::{
-    AckPoint, Channel, Close, CloseReason, Data, Direction, Disconnect, KeepAlive, Open, Opened, Packet, Ping,
-    Released, Segment,
+    AckPoint, Channel, Close, CloseReason, Data, Direction, Disconnect, Grant, KeepAlive, Open, Opened, Packet, Ping,
+    Released, Search, Segment, Terms,
 };
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
 
@@ -408,13 +408,19 @@ fn open(key: HitKey) -> Message {
         hit: key,
         attach: Attach(1),
         attempt: Attempt(1),
-        queue: true,
-        ttl_ms: 15_000,
-        pool: "default".to_owned(),
         packet: Packet {
             ack: first_ack(),
             seq: 1,
             ..Packet::default()
+        },
+        terms: Terms {
+            ttl_ms: 15_000,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        search: Search {
+            queue: true,
+            ..Search::default()
         },
         ..Open::default()
     })
@@ -512,9 +518,15 @@ fn a_slot_ignores_messages_without_its_key_and_attach_number() {
         hit: other,
         attach: Attach(1),
         attempt: Attempt(1),
-        term: Term(u64::MAX),
-        ttl_ms: 1,
-        pool: "default".to_owned(),
+        terms: Terms {
+            ttl_ms: 1,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        grant: Grant {
+            term: Term(u64::MAX),
+            ..Grant::default()
+        },
         ..Open::default()
     };
     for message in [

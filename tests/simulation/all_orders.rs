@@ -15,7 +15,7 @@ use zhit::runtime::state::WorkerFile;
 use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
 use zhit_core::protocol::ids::WorkerInstance;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
-use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
+use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment, Terms};
 use zhit_core::protocol::mutation::{Bug, plant};
 use zhit_core::protocol::{
     Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId,
@@ -335,8 +335,6 @@ impl World {
             attach: Attach(1),
             attempt: Attempt(attempt),
             age_ms: attempt - 1,
-            ttl_ms: 15_000,
-            pool: "default".to_owned(),
             packet: Packet {
                 ack: AckPoint {
                     limit: WINDOW_BYTES,
@@ -346,6 +344,11 @@ impl World {
                 offset: 0,
                 segments,
                 body,
+            },
+            terms: Terms {
+                ttl_ms: 15_000,
+                pool: "default".to_owned(),
+                ..Terms::default()
             },
             ..Open::default()
         };

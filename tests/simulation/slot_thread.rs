@@ -6,11 +6,12 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use zhit_core::lender::LoanEnd;
+use zhit_core::protocol::message::CallerInfo;
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::admission::{Resources, WorkerCondition};
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
 use zhit_core::slot::turn::{LoopIo, SlotLoop, Work};
-use zhit_core::slot::{Action, Hit, PassedClient, Resume, Slot};
+use zhit_core::slot::{Action, Hit, Resume, Slot};
 use zhit_core::state::Step;
 
 #[derive(Default)]
@@ -59,7 +60,7 @@ pub(crate) enum HandlerCondition {
 pub(crate) struct Passed {
     pub(crate) client: usize,
     pub(crate) hit: HitKey,
-    pub(crate) waited_ms: u32,
+    pub(crate) caller: CallerInfo,
 }
 
 #[derive(Default)]
@@ -106,12 +107,8 @@ impl Io for SlotIo {
     type Loan = Infallible;
     type Returned = Infallible;
 
-    fn describe(passed: &Passed) -> (HitKey, PassedClient<'_>) {
-        let client = PassedClient {
-            waited_ms: passed.waited_ms,
-            ..PassedClient::default()
-        };
-        (passed.hit, client)
+    fn describe(passed: &Passed) -> (HitKey, &CallerInfo) {
+        (passed.hit, &passed.caller)
     }
 
     fn reserve_server(&mut self, needs_program: bool) -> Reserved {

@@ -3,6 +3,7 @@
 use super::leasing::Leasing;
 use super::queue::PendingOpen;
 use super::registry::Registry;
+use super::vetting::Sender;
 use super::{Notice, Shared};
 use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
@@ -25,7 +26,7 @@ impl Guests {
         for hit in owned {
             if let Some(pending) = leasing.queued(hit)
                 && let Some(owner) = leasing.owner_of(hit)
-                && is_revoked(&previous, &self.access, owner, &pending.open.pool)
+                && is_revoked(&previous, &self.access, owner, &pending.open.terms.pool)
             {
                 refuse_waiting(shared, pending);
             }
@@ -64,9 +65,8 @@ impl Guests {
         key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
     }
 
-    /// Checks a message from the socket for other hosts, and corrects the fields that its sender may not choose.
-    /// Returns the name of the key's owner, which is empty without a key, or `None` if the message was refused or
-    /// dropped.
+    /// Checks a message from the socket for other hosts, and corrects the fields that its sender may not choose,
+    /// except those of OPEN. Returns `None` if the message was refused or dropped.
     pub(super) fn authorise(
         &self,
         shared: &mut Shared,
@@ -74,8 +74,10 @@ impl Guests {
         from: Peer,
         key: Option<PublicKey>,
         message: &mut Message,
-    ) -> Option<String> {
-        let Some(key) = key else { return Some(String::new()) };
+    ) -> Option<Sender<'_>> {
+        let Some(key) = key else {
+            return Some(Sender::WithoutKey);
+        };
         let guest = self.access.get(&key)?;
         if let Message::Relay(relay) = message
             && let Some(Err(error)) = relay.command()
@@ -97,7 +99,7 @@ impl Guests {
             }
             _ => true,
         };
-        is_allowed.then(|| guest.name.clone())
+        is_allowed.then_some(Sender::WithKey(guest, &self.access))
     }
 
     fn authorise_open(
@@ -106,15 +108,8 @@ impl Guests {
         leasing: &mut Leasing,
         from: Peer,
         guest: &Principal,
-        open: &mut Open,
+        open: &Open,
     ) -> bool {
-        if !may_be(&self.access, guest, &open.host) {
-            open.host.clone_from(&guest.name);
-        }
-        if guest.role < AccessRole::Host {
-            // A guest could claim any waiting time, so measure its wait from its first OPEN here.
-            open.waited_ms = 0;
-        }
         if guest.hits_max.is_some() && open.may_start_hit() && !leasing.knows_all_hits(shared.now) {
             // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will
             // repeat OPEN.
@@ -127,7 +122,7 @@ impl Guests {
             shared.refuse(from, open, reason);
             return false;
         }
-        guest.role >= AccessRole::Operator || !refuses_pin(shared, leasing, from, open)
+        Sender::WithKey(guest, &self.access).may_pin() || !refuses_pin(shared, leasing, from, open)
     }
 
     #[cfg(test)]
@@ -153,7 +148,7 @@ pub(super) fn refusal_of(host: &str, head: Head) -> Message {
 }
 
 /// Checks a message from another local user in the services' group. Returns false if it was refused.
-pub(super) fn authorise_group_user(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &mut Message) -> bool {
+pub(super) fn authorise_group_user(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &Message) -> bool {
     match message {
         Message::Manage(_) => {
             shared.send(from, Message::Disconnect(Disconnect::Forbidden));
@@ -165,10 +160,10 @@ pub(super) fn authorise_group_user(shared: &mut Shared, leasing: &Leasing, from:
 }
 
 /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN
-/// may already have a slot (rule O6), so it is unpinned instead of refused. So is a waiting client that asks anew.
-fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &mut Open) -> bool {
+/// may already have a slot (rule O6), so it only loses its pin. So does a waiting client that asks anew.
+fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &Open) -> bool {
     let is_new = open.is_new_arrival() && leasing.owner_of(open.hit).is_none();
-    let is_refused = std::mem::take(&mut open.is_pinned) && is_new && shared.is_drained(&open.pool);
+    let is_refused = open.search.is_pinned && is_new && shared.is_drained(&open.terms.pool);
     if is_refused {
         let placement = Placement {
             hit: open.hit,
@@ -202,7 +197,7 @@ fn may_send(access: &Access, guest: &Principal, message: &Message) -> bool {
 
 /// Whether the owner of a key may claim this name. A host's key is valid only for that host, and a shared key for every
 /// host without a key of its own.
-fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
+pub(super) fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
     let has_name = |other: &Principal| other.name == name;
     has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
 }
@@ -235,8 +230,8 @@ fn sign(guest: &Principal, message: &mut Message) {
 
 /// Returns the reason to refuse a guest's OPEN, or `None` if the guest may have a slot.
 fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registry) -> Option<RefusalReason> {
-    let pool = leasing.pool_of(registry, open.hit).unwrap_or(&open.pool);
-    if !guest.may_use(pool) || !guest.may_use(&open.pool) {
+    let pool = leasing.pool_of(registry, open.hit).unwrap_or(&open.terms.pool);
+    if !guest.may_use(pool) || !guest.may_use(&open.terms.pool) {
         return Some(RefusalReason::Forbidden);
     }
     if !open.may_start_hit() {
@@ -263,7 +258,7 @@ fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bo
 /// further messages from a revoked key. Unlike other refusals, it names no other hosts.
 fn refuse_waiting(shared: &mut Shared, pending: &PendingOpen) {
     let host = &shared.config.host;
-    let pool = &pending.open.pool;
+    let pool = &pending.open.terms.pool;
     let placement = Placement {
         hit: pending.open.hit,
         attempt: pending.open.attempt,

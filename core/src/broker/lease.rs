@@ -11,7 +11,7 @@ use super::owners::HitsPerOwner;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::head::{Command, Head};
-use crate::protocol::message::{Closed, Declined, LastHit, Open};
+use crate::protocol::message::{Closed, Declined, LastHit, Open, Terms};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
@@ -88,9 +88,9 @@ impl Lease {
             attempt: pending.open.attempt,
             open_sent_at: now,
             ttl,
-            owner: pending.open.owner.clone(),
+            owner: pending.open.grant.owner.clone(),
             is_new: false,
-            listener: pending.open.listener,
+            listener: pending.open.source.listener,
             tenure: Tenure {
                 attach: pending.open.attach,
                 ..Tenure::default()
@@ -273,7 +273,7 @@ impl Lease {
         self.open_sent_at = now;
         // The broker must remember the key for two of the client's ttls (rule O4), but a slot may have reported a
         // shorter ttl.
-        self.ttl = self.ttl.max(Duration::from_millis(pending.open.ttl_ms.into()));
+        self.ttl = self.ttl.max(Duration::from_millis(pending.open.terms.ttl_ms.into()));
         if let State::Asked(before) = &mut self.state {
             pending.may_run |= before.may_run;
             **before = pending;
@@ -317,7 +317,10 @@ impl Lease {
         Open {
             attempt: self.attempt,
             resume: true,
-            ttl_ms: milliseconds(self.ttl),
+            terms: Terms {
+                ttl_ms: milliseconds(self.ttl),
+                ..Terms::default()
+            },
             ..Open::default()
         }
     }
@@ -357,7 +360,7 @@ impl Lease {
             Command::Opened => {
                 if let State::Asked(pending) = &self.state {
                     // A listener may already have passed the connection to the slot, which then watches both.
-                    let is_watched = pending.open.is_socket_caller && pending.open.process.is_some();
+                    let is_watched = pending.open.terms.is_socket_caller && pending.open.source.process.is_some();
                     self.is_new = !pending.may_run && !is_watched;
                 }
                 self.state = State::Leased;

@@ -59,7 +59,7 @@ pub(super) struct Leasing {
 
 /// A Hit's ttl, which is never shorter than the silence limit.
 fn ttl_of(shared: &Shared, open: &Open) -> Duration {
-    Duration::from_millis(open.ttl_ms.into()).max(shared.config.silence_max())
+    Duration::from_millis(open.terms.ttl_ms.into()).max(shared.config.silence_max())
 }
 
 impl Leasing {
@@ -124,14 +124,14 @@ impl Leasing {
     /// The leased and queued Hits that have an owner, each with the owner's name.
     pub(super) fn owners(&self) -> impl Iterator<Item = (HitKey, &str)> {
         let queued = self.queue.iter().map(|pending| &pending.open);
-        let queued = queued.map(|open| (open.hit, open.owner.as_str()));
+        let queued = queued.map(|open| (open.hit, open.grant.owner.as_str()));
         let leased = self.leases.iter().map(|(hit, lease)| (hit, lease.owner()));
         queued.chain(leased).filter(|(_, owner)| !owner.is_empty())
     }
 
     /// The owner of a leased or queued Hit. The name is empty if the client had no key.
     pub(super) fn owner_of(&self, hit: HitKey) -> Option<&str> {
-        let queued = || self.queue.get(hit).map(|pending| pending.open.owner.as_str());
+        let queued = || self.queue.get(hit).map(|pending| pending.open.grant.owner.as_str());
         self.leases.get(hit).map(Lease::owner).or_else(queued)
     }
 
@@ -149,7 +149,7 @@ impl Leasing {
     pub(super) fn pool_of<'a>(&'a self, registry: &'a Registry, hit: HitKey) -> Option<&'a str> {
         match self.leases.get(hit) {
             Some(lease) => registry.worker(lease.slot().0).map(|worker| worker.pool.as_str()),
-            None => self.queue.get(hit).map(|pending| pending.open.pool.as_str()),
+            None => self.queue.get(hit).map(|pending| pending.open.terms.pool.as_str()),
         }
     }
 

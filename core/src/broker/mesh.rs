@@ -438,7 +438,7 @@ impl Mesh {
     pub(super) fn compare_cluster(&mut self, shared: &mut Shared, from: Peer, message: &Message) {
         let cluster = match message {
             Message::Greet(greeting) => return self.compare_cluster_of_host(shared, greeting),
-            Message::Open(open) => &open.cluster,
+            Message::Open(open) => &open.search.cluster,
             Message::Manage(manage) => &manage.cluster,
             Message::Relay(relay) => &relay.cluster,
             _ => return,

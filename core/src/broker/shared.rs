@@ -112,10 +112,10 @@ impl Shared {
             attempt: open.attempt,
             refusal: Some(reason),
             records,
-            hints: self.other_hosts.hints(&open.pool),
+            hints: self.other_hosts.hints(&open.terms.pool),
             trouble: match reason {
                 RefusalReason::NoWorker => self.trouble_for(open),
-                RefusalReason::Forbidden if open.needs_public_pool && client.side() == Side::Local => {
+                RefusalReason::Forbidden if open.terms.needs_public_pool && client.side() == Side::Local => {
                     open.private_pool_refusal()
                 }
                 _ => String::new(),
@@ -184,7 +184,7 @@ impl Shared {
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
         let SlotOccupancy { slots, busy } = self.count_for(open);
         let here = u64::from(slots - busy);
-        let others = self.other_hosts.idle(&open.pool);
+        let others = self.other_hosts.idle(&open.terms.pool);
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 
@@ -211,10 +211,12 @@ impl Shared {
 
     /// Whether this client must not get a slot here, even if one is idle.
     pub(super) fn excludes(&self, open: &Open) -> bool {
-        if self.is_drained(&open.pool) {
-            return !open.is_pinned;
+        if self.is_drained(&open.terms.pool) {
+            return !open.search.is_pinned;
         }
-        open.moves && self.registry.lacks_program(&open.pool) && (self.is_new() || self.leaves_to_others(&open.pool))
+        open.search.moves
+            && self.registry.lacks_program(&open.terms.pool)
+            && (self.is_new() || self.leaves_to_others(&open.terms.pool))
     }
 
     /// The slots for which this client can wait here, and how many of them serve a Hit.
@@ -222,18 +224,18 @@ impl Shared {
         if self.excludes(open) {
             SlotOccupancy::default()
         } else {
-            self.registry.count(&open.pool)
+            self.registry.count(&open.terms.pool)
         }
     }
 
     /// A human-readable reason why there are no slots for this client. Empty if the pool has no workers.
     pub(super) fn trouble_for(&self, open: &Open) -> String {
         match &self.drain {
-            Some(Drain { by, .. }) if self.is_drained(&open.pool) && !open.is_pinned => {
+            Some(Drain { by, .. }) if self.is_drained(&open.terms.pool) && !open.search.is_pinned => {
                 let host = &self.config.host;
                 format!("{by} has drained {host}; to end this, run zhit resume {host}")
             }
-            _ => self.registry.trouble_of(&open.pool),
+            _ => self.registry.trouble_of(&open.terms.pool),
         }
     }
 

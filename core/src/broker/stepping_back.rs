@@ -57,7 +57,7 @@ impl WaitForHealthy {
     pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
         let may_end_early = self.here != HealthyCapacity::Asleep && !self.is_beside_broken;
         let settles = self.heeds_waits && is_urgent && may_end_early && !is_planted(Bug::WaitForHealthyOutlastsClient);
-        !open.is_pinned && !settles && self.lasts(open.moves, waited)
+        !open.search.is_pinned && !settles && self.lasts(open.search.moves, waited)
     }
 
     fn lasts(self, moves: bool, waited: Duration) -> bool {
@@ -137,15 +137,23 @@ impl Shared {
 
     /// Takes an idle slot for a client that has just asked.
     pub(super) fn take_for(&mut self, open: &Open) -> Option<SlotKey> {
-        if !open.is_pinned && self.registry.has_failing(&open.pool) {
-            let slot = self.take_unrestricted(&open.pool);
-            let waited = Duration::from_millis(if open.was_queued { open.waited_ms.into() } else { 0 });
+        if !open.search.is_pinned && self.registry.has_failing(&open.terms.pool) {
+            let slot = self.take_unrestricted(&open.terms.pool);
+            let waited = Duration::from_millis(if open.search.was_queued {
+                open.caller.waited_ms.into()
+            } else {
+                0
+            });
             // However late it is, a client first tries the hosts that have idle slots.
-            let is_urgent = open.spare_ms == Some(0) && (open.was_queued || open.queue);
-            if slot.is_some() || self.wait_for_healthy(&open.pool).applies_to(open, waited, is_urgent) {
+            let is_urgent = open.search.spare_ms == Some(0) && (open.search.was_queued || open.search.queue);
+            if slot.is_some()
+                || self
+                    .wait_for_healthy(&open.terms.pool)
+                    .applies_to(open, waited, is_urgent)
+            {
                 return slot;
             }
         }
-        self.take_idle(&open.pool, Among::All)
+        self.take_idle(&open.terms.pool, Among::All)
     }
 }

@@ -6,7 +6,9 @@ use super::testing::{config, peer, receive, register};
 use super::*;
 use crate::protocol::ids::{BroadcastId, ReturnPath};
 use crate::protocol::mesh::Greeting;
-use crate::protocol::message::{Ask, Cancel, Confirm, Ping, Probe, Pull, PullOutput, Register, Roll};
+use crate::protocol::message::{
+    Ask, CallerInfo, Cancel, Confirm, Open, Ping, Probe, Pull, PullOutput, Register, Roll, Search, Terms,
+};
 use crate::protocol::{Incarnation, SlotId, WorkerId};
 
 const NOW: Moment = Moment::from_micros(1_000_000_000);
@@ -63,7 +65,10 @@ fn only_its_own_host_reaches_a_private_pool() {
         Message::Open(Open {
             hit: HitKey::from_bytes([1; 16]),
             attach: Attach(1),
-            pool: "default".to_owned(),
+            terms: Terms {
+                pool: "default".to_owned(),
+                ..Terms::default()
+            },
             ..Open::default()
         }),
         Message::Ping(Ping { nonce: 1 }),
@@ -127,9 +132,18 @@ fn the_wait_of_a_client_lasts_until_it_gets_its_slot() {
     let open = Open {
         hit: HitKey::from_bytes([1; 16]),
         attach: Attach(1),
-        pool: "late".to_owned(),
-        queue: true,
-        waited_ms: 50,
+        terms: Terms {
+            pool: "late".to_owned(),
+            ..Terms::default()
+        },
+        caller: CallerInfo {
+            waited_ms: 50,
+            ..CallerInfo::default()
+        },
+        search: Search {
+            queue: true,
+            ..Search::default()
+        },
         ..Open::default()
     };
     receive(&mut machine, NOW, peer("client"), Message::Open(open));
@@ -142,7 +156,7 @@ fn the_wait_of_a_client_lasts_until_it_gets_its_slot() {
         receive(&mut machine, later, peer(name), Message::Register(register))
     });
     let leases = out.iter().flatten().filter_map(|action| match action {
-        Action::Send(_, Message::Open(open)) => Some(open.waited_ms),
+        Action::Send(_, Message::Open(open)) => Some(open.caller.waited_ms),
         _ => None,
     });
     assert_eq!(leases.collect::<Vec<_>>(), [750]);

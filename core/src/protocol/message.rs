@@ -16,6 +16,7 @@ pub use super::broadcast::*;
 pub use super::hit::*;
 pub use super::leasing::*;
 pub use super::methods::*;
+pub use super::open::*;
 pub use super::operations::*;
 pub use super::ping::*;
 pub use super::registration::*;

@@ -42,7 +42,7 @@ impl fmt::Display for MessageSummary<'_> {
             Message::Register(register) => write!(f, " slot={}", register.slot),
             Message::Disconnect(reason) => write!(f, " reason={reason:?}"),
             Message::Open(open) => {
-                write!(f, " pool={}", open.pool)?;
+                write!(f, " pool={}", open.terms.pool)?;
                 if open.resume {
                     f.write_str(" resume")?;
                 }

@@ -9,7 +9,8 @@ use super::send_timer::SendEvent;
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
 use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
-    CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, TurnedAway, Withdraw,
+    CallerInfo, CloseReason, Direction, Grant, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, Search,
+    Source, Terms, TurnedAway, Withdraw,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::Route;
@@ -17,7 +18,7 @@ use crate::protocol::stream::next_data;
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Moment};
 
-/// See [`Open::spare_ms`].
+/// See [`Search::spare_ms`].
 fn spare_ms(wait: Option<Duration>, waited: Duration) -> u32 {
     wait.map_or(u32::MAX, |wait| {
         let needed = SETTLE_WITHIN.min(wait / 2);
@@ -166,46 +167,68 @@ impl Session {
             attach: self.numbers.attach(),
             attempt: self.numbers.attempt(),
             resume: self.is_open() || (self.sent().is_some_and(is_old) && !is_planted(Bug::RepeatsOpenForever)),
-            takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming()),
-            term,
+            is_repeat: false,
             dir,
+            age_ms: milliseconds(now.since(sent_at)),
+            packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
+            takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming()),
+            terms: self.terms(),
+            caller: CallerInfo {
+                label: config.label.clone(),
+                trace: config.trace,
+                origin: config.origin.clone(),
+                waited_ms: milliseconds(now.since(began_at)),
+            },
+            source: Source {
+                host: if self.host().is_some() {
+                    config.hosts.here.clone()
+                } else {
+                    String::new()
+                },
+                process: config.process,
+                listener: config.listener,
+            },
+            search: self.search(now.since(began_at)),
+            grant: Grant {
+                term,
+                ..Grant::default()
+            },
+        }
+    }
+
+    fn terms(&self) -> Terms {
+        let config = &self.config;
+        Terms {
+            pool: config.pool.clone(),
+            ttl_ms: milliseconds(config.ttl),
+            timeout_ms: config.timeout_ms(),
+            hold: config.leave == Leave::Hold,
+            // Otherwise the slot would start a server that speaks first before this client has read OPENED.
+            is_socket_caller: config.is_listener
+                || (config.server_speaks_first && !is_planted(Bug::EmptyRequestStartsEarly)),
+            server_speaks_first: config.server_speaks_first,
+            starts_over: self.exchange.requests.has_beginning(),
+            fails_fast: config.fails_fast,
+            needs_public_pool: config.needs_public_pool,
+        }
+    }
+
+    fn search(&self, waited: Duration) -> Search {
+        Search {
             queue: self.selector.joins_queue,
             // If the last move led nowhere, the client stays in the queue until it repeats OPEN.
             moves: self.selector.has_others() && !(self.selector.is_misled && self.phase.step() == Some(Step::Opening)),
             spreads: self.selector.spreads(),
-            host: if self.host().is_some() {
-                config.hosts.here.clone()
-            } else {
-                String::new()
-            },
-            wanted_host: self.wanted_host(),
-            age_ms: milliseconds(now.since(sent_at)),
-            waited_ms: milliseconds(now.since(began_at)),
-            spare_ms: Some(spare_ms(config.wait, now.since(began_at))),
-            ttl_ms: milliseconds(config.ttl),
-            timeout_ms: config.timeout_ms(),
-            hold: config.leave == Leave::Hold,
-            pool: config.pool.clone(),
-            // Otherwise the slot would start a server that speaks first before this client has read OPENED.
-            is_socket_caller: config.is_listener
-                || (config.server_speaks_first && !is_planted(Bug::EmptyRequestStartsEarly)),
-            listener: config.listener,
             was_queued: self.was_queued(),
-            process: config.process,
-            label: config.label.clone(),
-            trace: config.trace,
-            origin: config.origin.clone(),
-            server_speaks_first: config.server_speaks_first,
-            fails_fast: config.fails_fast,
-            needs_public_pool: config.needs_public_pool,
-            is_pinned: config.hosts.only.is_some(),
-            starts_over: self.exchange.requests.has_beginning(),
-            packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
-            ..Open::default()
+            spare_ms: Some(spare_ms(self.config.wait, waited)),
+            is_pinned: self.config.hosts.only.is_some(),
+            wanted_host: self.wanted_host(),
+            // `net/cluster_check.rs` fills this in.
+            cluster: String::new(),
         }
     }
 
-    /// See [`Open::wanted_host`]. Addresses can only be reused by other hosts in a cluster where hosts come and go.
+    /// See [`Search::wanted_host`]. Addresses can only be reused by other hosts in a cluster where hosts come and go.
     fn wanted_host(&self) -> String {
         match self.host() {
             Some(host) if self.config.hosts.may_join => host.to_owned(),

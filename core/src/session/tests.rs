@@ -448,7 +448,7 @@ fn a_held_caller_joins_the_queue_with_its_first_open() {
     );
     session.on_backlog();
     session.flush(Moment::ZERO, &mut out);
-    assert_matches!(&out[..], [(_, Message::Open(open))] if open.queue && open.was_queued);
+    assert_matches!(&out[..], [(_, Message::Open(open))] if open.search.queue && open.search.was_queued);
 }
 
 #[test]
@@ -584,7 +584,7 @@ fn without_wait_a_client_queues_as_long_as_the_pool_has_slots() {
     }
     assert_eq!(bench.phase(), "Waiting");
     let open = bench.out.iter().rev().find_map(|(_, message)| match message {
-        Message::Open(open) => Some(open.waited_ms),
+        Message::Open(open) => Some(open.caller.waited_ms),
         _ => None,
     });
     assert!(open.is_some_and(|waited| waited >= 3_598_000), "{open:?}");

@@ -127,7 +127,7 @@ impl Admission {
         }
         self.offering = Offering::No;
         let reserved = if resources.has_room() {
-            resources.reserve(open.needs_program)
+            resources.reserve(open.grant.needs_program)
         } else {
             Reserved::No
         };

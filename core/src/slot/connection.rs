@@ -23,9 +23,10 @@
 
 use std::ops::ControlFlow;
 
-use super::hit::{End, Hit, NextHandler, PassedClient, Resume};
+use super::hit::{End, Hit, NextHandler, Resume};
 use super::{Action, Slot};
 use crate::lender::LoanEnd;
+use crate::protocol::message::CallerInfo;
 use crate::protocol::{HitKey, Moment};
 
 /// Why a loan must end now.
@@ -78,7 +79,7 @@ pub trait Io {
     type Returned;
 
     /// The Hit of a connection, and its client.
-    fn describe(connection: &Self::Connection) -> (HitKey, PassedClient<'_>);
+    fn describe(connection: &Self::Connection) -> (HitKey, &CallerInfo);
 
     /// Connects to a server, if the Hit needs one and has none. Returns [`Reserved::NoProgram`] only if the Hit
     /// `needs_program`.
@@ -149,7 +150,7 @@ impl<I: Io> CallerConnection<I> {
             io.turn_away(connection);
             return false;
         };
-        match io.reserve_server(hit.lease().needs_program) {
+        match io.reserve_server(hit.lease().grant.needs_program) {
             Reserved::Server => hit.on_handler_ready(),
             Reserved::NotNeeded => {}
             Reserved::Later => {

@@ -25,12 +25,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::client::Client;
-pub use self::client::PassedClient;
 use self::slow_caller::Overdue;
 use super::Action;
 use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{
-    Channel, ClosedReason, Direction, Open, Opened, ProgramExit, Progress, State, WorkState,
+    CallerInfo, Channel, ClosedReason, Direction, Grant, Open, Opened, ProgramExit, Progress, Source, State, Terms,
+    WorkState,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
@@ -193,13 +193,25 @@ impl Phase {
     }
 }
 
+/// What a slot keeps of the OPEN that began a Hit. Later clients change the timeout, `fails_fast` and the caller.
+#[derive(Clone, Debug)]
+pub struct Lease {
+    /// How to serve the Hit.
+    pub terms: Terms,
+    /// Whom the Hit is for.
+    pub caller: CallerInfo,
+    /// Where the client that opened it runs.
+    pub source: Source,
+    /// What the broker said about it.
+    pub grant: Grant,
+}
+
 /// The Hit. The slot's thread reports events of the handler and of the client's process here, and then calls
 /// [`Slot::flush`](super::Slot::flush).
 #[derive(Clone, Debug)]
 pub struct Hit {
     phase: Phase,
-    /// The lease that opened the Hit, without the request. The deadline is that of the current client.
-    lease: Open,
+    lease: Lease,
     /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the
     /// previous client left behind.
     opened: Opened,
@@ -233,20 +245,26 @@ pub struct Hit {
 
 impl Hit {
     /// The Hit that this lease opens. `opened` holds the fields of the answer.
-    pub(super) fn new(now: Moment, mut lease: Open, opened: Opened, out: &mut Vec<Action>) -> Self {
-        let packet = std::mem::take(&mut lease.packet);
+    pub(super) fn new(now: Moment, open: Open, opened: Opened, out: &mut Vec<Action>) -> Self {
+        let packet = open.packet;
+        let lease = Lease {
+            terms: open.terms,
+            caller: open.caller,
+            source: open.source,
+            grant: open.grant,
+        };
         let mut hit = Self {
             phase: Phase::Idle(NextHandler::New),
             began_at: now,
             idle_since: now,
             holder_heard_at: Some(now),
-            client: Client::new(now, lease.is_socket_caller),
+            client: Client::new(now, lease.terms.is_socket_caller),
             requests: Receiver::new(1, WINDOW_BYTES, true),
             replies: Sender::new(1, packet.ack.limit),
             started: 0,
             answered: 0,
             asked_at: None,
-            awaits_connection: lease.is_socket_caller,
+            awaits_connection: lease.terms.is_socket_caller,
             unknown_to_broker_until: None,
             checked_at: now,
             has_remains: false,
@@ -274,8 +292,8 @@ impl Hit {
         &self.opened
     }
 
-    /// The OPEN of its client, without the request. Later clients change the deadline.
-    pub const fn lease(&self) -> &Open {
+    /// The terms and the caller of the Hit.
+    pub const fn lease(&self) -> &Lease {
         &self.lease
     }
 
@@ -283,13 +301,11 @@ impl Hit {
     /// hosts share a key, the owner is that key's entry in the layout. The host and the owner take precedence, because
     /// brokers vouch for them.
     pub fn origin(&self) -> &str {
-        let Open {
-            host, owner, origin, ..
-        } = &self.lease;
-        [host, owner]
+        let lease = &self.lease;
+        [&lease.source.host, &lease.grant.owner]
             .into_iter()
             .find(|name| !name.is_empty())
-            .unwrap_or(origin)
+            .unwrap_or(&lease.caller.origin)
     }
 
     /// How long the client may be silent before the Hit ends.
@@ -366,7 +382,7 @@ impl Hit {
             return;
         }
         let next = self.requests.peek().map(|piece| piece.seq);
-        let starts_empty = self.lease.server_speaks_first && self.started == 0 && !self.awaits_connection;
+        let starts_empty = self.lease.terms.server_speaks_first && self.started == 0 && !self.awaits_connection;
         let Some(seq) = next.or_else(|| starts_empty.then_some(self.opened.first_seq)) else {
             return;
         };

@@ -4,8 +4,8 @@ use super::*;
 use crate::protocol::ids::ReturnPath;
 use crate::protocol::limits::{CHUNK_BYTES_MAX, NOTE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{
-    AckPoint, Channel, Close, CloseReason, Data, Direction, Disconnect, KeepAlive, Packet, Ping, Reattach, Registered,
-    Segment, Withdraw, WorkState,
+    AckPoint, CallerInfo, Channel, Close, CloseReason, Data, Direction, Disconnect, Grant, KeepAlive, Packet, Ping,
+    Reattach, Registered, Segment, Terms, Withdraw, WorkState,
 };
 use crate::protocol::tables::{Table, cell};
 use crate::protocol::{Attempt, DirId, Incarnation, Status, Term, TraceId, WorkerId};
@@ -85,7 +85,7 @@ impl Bench {
     /// A listener passes the client's connection.
     fn pass_client(&mut self) {
         let hit = self.slot.on_client_came(self.now, key(1), false, &mut self.out);
-        hit.expect("a Hit").on_client_passed(PassedClient::default());
+        hit.expect("a Hit").on_client_passed(&CallerInfo::default());
         self.slot.check_invariants();
     }
 
@@ -199,9 +199,15 @@ fn lease(hit: u8) -> Open {
         hit: key(hit),
         attach: Attach(1),
         attempt: Attempt(1),
-        term: Term(2),
-        ttl_ms: TTL.as_millis() as u32,
         packet: Packet::of_ack(client_ack(1)),
+        terms: Terms {
+            ttl_ms: TTL.as_millis() as u32,
+            ..Terms::default()
+        },
+        grant: Grant {
+            term: Term(2),
+            ..Grant::default()
+        },
         ..Open::default()
     }
 }
@@ -362,7 +368,7 @@ fn broker_events() -> Vec<(&'static str, Event)> {
         }),
         ("OPEN of another Hit, older term", |b| {
             let term = Term(1);
-            b.receive(Message::Open(Open { term, ..lease(2) }));
+            b.receive(Message::Open(lease(2).with(|open| open.grant.term = term)));
         }),
         ("OPEN of Hit 1, its bytes beyond the credit", |b| {
             let mut lease = lease(1);
@@ -797,11 +803,10 @@ const OPENER: ProcessIdentity = ProcessIdentity {
 /// A Hit of `zhit client --hold`, which lives as long as the holder's process.
 fn held() -> Bench {
     let mut bench = Bench::registered();
-    bench.receive(Message::Open(Open {
-        hold: true,
-        process: Some(OPENER),
-        ..lease(1)
-    }));
+    bench.receive(Message::Open(lease(1).with(|open| {
+        open.terms.hold = true;
+        open.source.process = Some(OPENER);
+    })));
     let done = bench.done();
     assert!(done.contains(&"*watch*".to_owned()), "{done:?}");
     bench.receive(close(1, CloseReason::Detached));
@@ -906,11 +911,10 @@ fn a_hit_ends_with_the_process_that_opened_it() {
 fn a_client_that_comes_too_late_returns_before_its_listener_hears_of_the_end() {
     for comes in [false, true] {
         let mut bench = Bench::registered();
-        bench.receive(Message::Open(Open {
-            is_socket_caller: true,
-            process: Some(OPENER),
-            ..lease(1)
-        }));
+        bench.receive(Message::Open(lease(1).with(|open| {
+            open.terms.is_socket_caller = true;
+            open.source.process = Some(OPENER);
+        })));
         if comes {
             bench.pass_client();
         }
@@ -930,16 +934,15 @@ fn a_client_that_comes_too_late_returns_before_its_listener_hears_of_the_end() {
 fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
     for is_passed in [true, false] {
         let mut bench = Bench::registered();
-        bench.receive(Message::Open(Open {
-            server_speaks_first: true,
-            is_socket_caller: is_passed,
-            process: Some(ProcessIdentity {
+        bench.receive(Message::Open(lease(1).with(|open| {
+            open.terms.server_speaks_first = true;
+            open.terms.is_socket_caller = is_passed;
+            open.source.process = Some(ProcessIdentity {
                 pid: 7,
                 start_ticks: 1,
                 namespace: 1,
-            }),
-            ..lease(1)
-        }));
+            });
+        })));
         let has_started = |bench: &Bench| {
             let starts = |action: &Action| matches!(action, Action::Start { seq: 1, .. });
             bench.out.iter().any(starts)
@@ -957,10 +960,7 @@ fn only_a_public_slot_serves_a_client_that_needs_a_public_pool() {
     for is_private in [false, true] {
         let mut bench = Bench::registered();
         bench.slot.registration.me.is_private = is_private;
-        bench.receive(Message::Open(Open {
-            needs_public_pool: true,
-            ..lease(1)
-        }));
+        bench.receive(Message::Open(lease(1).with(|open| open.terms.needs_public_pool = true)));
         assert_eq!(bench.slot.serving().is_some(), !is_private);
     }
 }
@@ -971,11 +971,10 @@ fn a_private_slot_ends_the_hits_of_other_hosts_and_guests_before_they_begin() {
     for (host, owner, is_served) in [("", "", true), ("beta", "", false), ("", "web", false)] {
         let mut bench = Bench::registered();
         bench.slot.registration.me.is_private = true;
-        let open = Open {
-            host: host.to_owned(),
-            owner: owner.to_owned(),
-            ..lease(1)
-        };
+        let open = lease(1).with(|open| {
+            open.source.host = host.to_owned();
+            open.grant.owner = owner.to_owned();
+        });
         assert_eq!(bench.slot.would_accept(&open), is_served);
         bench.receive(Message::Open(open));
         let is_refusal = |action: &Action| matches!(action, Action::Send(Message::Closed(closed)) if closed.note.contains("only its own host"));

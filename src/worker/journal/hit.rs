@@ -125,10 +125,10 @@ impl Journal {
         self.client = Some(Arc::new(Client {
             slot: self.slot,
             hit: self.hit,
-            waited: Duration::from_millis(hit.lease().waited_ms.into()),
+            waited: Duration::from_millis(hit.lease().caller.waited_ms.into()),
             server_since: server_since(),
-            label: hit.lease().label.clone(),
-            trace: hit.lease().trace,
+            label: hit.lease().caller.label.clone(),
+            trace: hit.lease().caller.trace,
             origin: hit.origin().to_owned(),
             pid: client.pid,
             process: ClientProcess {
@@ -141,8 +141,8 @@ impl Journal {
     /// Another client has taken over the Hit. Only its label and its trace are known.
     pub(in crate::worker) fn on_next_client(&mut self, hit: &Hit) {
         if let Some(client) = self.client.as_mut().map(Arc::make_mut) {
-            client.label.clone_from(&hit.lease().label);
-            client.trace = hit.lease().trace;
+            client.label.clone_from(&hit.lease().caller.label);
+            client.trace = hit.lease().caller.trace;
             if !hit.has_holder() {
                 client.origin = String::new();
                 client.pid = 0;

@@ -9,11 +9,12 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::lender::LoanEnd;
+use zhit_core::protocol::message::CallerInfo;
 use zhit_core::protocol::{HitKey, Message, Moment, SocketFraming};
 use zhit_core::slot::admission::WorkerCondition;
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
 use zhit_core::slot::turn::LoopIo;
-use zhit_core::slot::{Hit, PassedClient, Resume, Slot};
+use zhit_core::slot::{Hit, Resume, Slot};
 
 use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
@@ -76,14 +77,8 @@ impl Io for CallerIo {
     type Loan = (Loan, Handover);
     type Returned = (Returned, Handover);
 
-    fn describe((_, handover): &Self::Connection) -> (HitKey, PassedClient<'_>) {
-        let client = PassedClient {
-            label: &handover.label,
-            trace: handover.trace,
-            origin: &handover.origin,
-            waited_ms: handover.waited_ms,
-        };
-        (handover.hit, client)
+    fn describe((_, handover): &Self::Connection) -> (HitKey, &CallerInfo) {
+        (handover.hit, &handover.caller)
     }
 
     fn reserve_server(&mut self, needs_program: bool) -> Reserved {

@@ -115,7 +115,7 @@ impl HandlerRunner {
     /// Records the Hit's client, for reports about the server and for the access log.
     pub(super) fn record_client(&mut self, hit: &Hit, client: &HitClient) {
         self.file.set_client(client.pid);
-        self.file.set_names(&hit.lease().label, hit.lease().trace);
+        self.file.set_names(&hit.lease().caller.label, hit.lease().caller.trace);
         let has_server = matches!(self.options.handler, Handler::Server(_));
         if let Some(journal) = &mut self.journal {
             journal.on_client(hit, client, || {
@@ -131,7 +131,7 @@ impl HandlerRunner {
         if !hit.has_holder() {
             self.file.set_client(0);
         }
-        self.file.set_names(&hit.lease().label, hit.lease().trace);
+        self.file.set_names(&hit.lease().caller.label, hit.lease().caller.trace);
         if let Some(journal) = &mut self.journal {
             journal.on_next_client(hit);
         }
@@ -229,7 +229,7 @@ impl HandlerRunner {
         let timeout = self.limit(hit.timeout());
         let terms = Terms {
             slot: self.slot,
-            label: &hit.lease().label,
+            label: &hit.lease().caller.label,
             timeout,
             idle_max,
             first_request_within,
@@ -285,7 +285,7 @@ impl HandlerRunner {
         let new_scratch = || Arc::new(Scratch::new(worker.presence.scratch(), slot, "", &key));
         let context = RequestContext {
             hit: Some(key),
-            label: &hit.lease().label,
+            label: &hit.lease().caller.label,
             seq,
             timeout,
             kill_memory: options.kill_memory,
@@ -464,7 +464,7 @@ impl HandlerRunner {
     /// Sends zhit's own hints and warnings to the client's stderr.
     fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: &[Remark]) {
         // A caller that connects through a socket never sees the stderr of a successful request, so log the remarks.
-        if hit.lease().is_socket_caller {
+        if hit.lease().terms.is_socket_caller {
             self.log_remarks(hit, remarks);
         }
         let remarks = Bytes::from(Remark::lines(remarks));
@@ -477,7 +477,7 @@ impl HandlerRunner {
     /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket
     /// caller gets for a failure.
     fn pass_on_advice(&self, hit: &mut Hit, advice: &[Remark]) {
-        if hit.lease().is_socket_caller {
+        if hit.lease().terms.is_socket_caller {
             self.log_remarks(hit, advice);
         } else {
             hit.on_remark(Bytes::from(Remark::lines(advice)));
@@ -544,7 +544,7 @@ impl HandlerRunner {
         }
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
-        if has_frames && hit.lease().is_socket_caller && matches!(end.next, NextHandler::Nothing(_)) {
+        if has_frames && hit.lease().terms.is_socket_caller && matches!(end.next, NextHandler::Nothing(_)) {
             // Drop the failed reply, because it would make the caller think that the Hit is still running.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
@@ -560,7 +560,7 @@ impl HandlerRunner {
             && end.reply.is_none()
             && !hit.is_over()
             // In `zhit serve`, the listener already reports its caller's lost Hit in the same log.
-            && !(self.worker.foreground.is_some() && hit.lease().is_socket_caller)
+            && !(self.worker.foreground.is_some() && hit.lease().terms.is_socket_caller)
         {
             warn!(slot = %self.slot, hit = %hit.key().id(), "the Hit has ended: {why}");
         }

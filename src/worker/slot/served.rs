@@ -46,7 +46,7 @@ impl ServedCaller {
         let copied = Some(first.len());
         // No deadline here: the slot enforces them.
         let config = Config {
-            pool: hit.lease().pool.clone(),
+            pool: hit.lease().terms.pool.clone(),
             interval: timing.interval,
             liveness: timing.liveness,
             routing: Routing::Direct,

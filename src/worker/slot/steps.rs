@@ -1,12 +1,13 @@
 //! Logs what a slot does with its Hits (`-v`).
 
 use tracing::debug;
-use zhit_core::protocol::message::{ClosedReason, Open};
+use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{HitId, Message, SlotId};
+use zhit_core::slot::Lease;
 use zhit_core::state::Step;
 
 /// Logs a step of the slot's `current` Hit, or the `lease` of the next one.
-pub(super) fn log_step(slot: SlotId, current: Option<HitId>, lease: Option<&Open>, step: Step) {
+pub(super) fn log_step(slot: SlotId, current: Option<HitId>, lease: Option<&Lease>, step: Step) {
     let hit = match (step, current) {
         (Step::Leased { key, .. }, _) => key.id(),
         (_, Some(hit)) => hit,
@@ -14,7 +15,7 @@ pub(super) fn log_step(slot: SlotId, current: Option<HitId>, lease: Option<&Open
     };
     match step {
         Step::Leased { .. } => {
-            let (pool, label) = lease.map_or(("", ""), |lease| (&lease.pool, &lease.label));
+            let (pool, label) = lease.map_or(("", ""), |lease| (&lease.terms.pool, &lease.caller.label));
             debug!(%slot, %hit, %pool, ?label, "accepted the Hit");
         }
         Step::Attached(_) => debug!(%slot, %hit, "another client continues the Hit"),

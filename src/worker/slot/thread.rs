@@ -305,7 +305,10 @@ impl SlotThread {
         if let Step::Leased { .. } = step
             && let Some(hit) = self.slot.hit()
         {
-            self.io.runner.file.set_names(&hit.lease().label, hit.lease().trace);
+            self.io
+                .runner
+                .file
+                .set_names(&hit.lease().caller.label, hit.lease().caller.trace);
         }
     }
 
@@ -340,10 +343,10 @@ impl SlotThread {
 
     /// The process of the Hit's client. For a TCP client it is unknown, because the slot sees only the listener.
     fn client(&mut self) -> HitClient {
-        if self.slot.hit().is_some_and(|hit| !hit.lease().origin.is_empty()) {
+        if self.slot.hit().is_some_and(|hit| !hit.lease().caller.origin.is_empty()) {
             return HitClient::default();
         }
-        let is_socket_caller = self.slot.hit().is_some_and(|hit| hit.lease().is_socket_caller);
+        let is_socket_caller = self.slot.hit().is_some_and(|hit| hit.lease().terms.is_socket_caller);
         match &self.slot_loop.connection {
             CallerConnection::Connecting((connection, _)) => client_of(connection.as_fd()),
             CallerConnection::Served(served) => client_of(served.caller.as_fd()),

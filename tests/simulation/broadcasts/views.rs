@@ -5,7 +5,7 @@ use std::time::Duration;
 use zhit_core::broker::{Action, Machine, Notice};
 use zhit_core::protocol::ids::{Attach, Attempt, HitKey};
 use zhit_core::protocol::mesh::Relay;
-use zhit_core::protocol::message::{Hint, Open};
+use zhit_core::protocol::message::{Hint, Open, Terms};
 use zhit_core::protocol::{Message, Moment, Term};
 
 use super::checker::Checker;
@@ -191,8 +191,11 @@ fn hints(now: Moment, machine: &mut Machine, pool: &str) -> Vec<Hint> {
         hit: HitKey::from_bytes([7; 16]),
         attach: Attach(1),
         attempt: Attempt(1),
-        ttl_ms: 1000,
-        pool: pool.to_owned(),
+        terms: Terms {
+            ttl_ms: 1000,
+            pool: pool.to_owned(),
+            ..Terms::default()
+        },
         ..Open::default()
     };
     let mut out = Vec::new();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Register, Registered};
+use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Grant, Open, Register, Registered, Terms};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Message, Moment, Status, Term};
@@ -75,9 +75,15 @@ fn new_slot(now: Moment, client: Client) -> Slot {
             hit: KEY,
             attach: Attach(1),
             attempt: Attempt(1),
-            term: TERM,
-            ttl_ms: milliseconds(TTL),
-            is_socket_caller: !client.is_listener(),
+            terms: Terms {
+                ttl_ms: milliseconds(TTL),
+                is_socket_caller: !client.is_listener(),
+                ..Terms::default()
+            },
+            grant: Grant {
+                term: TERM,
+                ..Grant::default()
+            },
             ..Open::default()
         };
         let close = Close {
@@ -182,7 +188,7 @@ impl World {
         for (_, mut message) in out {
             if let Message::Open(open) = &mut message {
                 // The broker would add its term.
-                open.term = TERM;
+                open.grant.term = TERM;
             }
             self.to_slot.push_back((self.arrival(), message));
         }

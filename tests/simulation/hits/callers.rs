@@ -11,7 +11,7 @@ use std::time::Duration;
 use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX, PERMIT_LIFETIME};
-use zhit_core::protocol::message::Message;
+use zhit_core::protocol::message::{CallerInfo, Message};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
@@ -204,7 +204,7 @@ impl World {
         self.slots[slot].thread.io.inbox.push_back(Passed {
             client,
             hit: self.clients[client].key,
-            waited_ms: 0,
+            caller: CallerInfo::default(),
         });
         let at = self.now + self.rng.micros(5..500);
         self.push(at, Event::ClientPassed(slot));

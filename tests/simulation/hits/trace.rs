@@ -83,7 +83,7 @@ pub(crate) fn message_text(message: &Message) -> String {
         Message::Open(m) => format!(
             "{}term {} {}",
             if m.resume { "resume " } else { "" },
-            m.term,
+            m.grant.term,
             packet_text(&m.packet)
         ),
         Message::Data(m) => format!("{}{}", if m.gap { "gap " } else { "" }, packet_text(&m.packet)),

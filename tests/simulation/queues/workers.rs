@@ -3,7 +3,7 @@
 
 use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Demand, Register, ServerState};
+use zhit_core::protocol::message::{CallerInfo, Demand, Register, ServerState};
 use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
 use zhit_core::slot::turn::{Task, Work};
 use zhit_core::slot::{Action, CurrentHit, End, Slot};
@@ -146,7 +146,10 @@ impl World {
         node.thread.io.inbox.push_back(Passed {
             client,
             hit: key,
-            waited_ms,
+            caller: CallerInfo {
+                waited_ms,
+                ..CallerInfo::default()
+            },
         });
         node.listener = listener;
         self.on_served(client, "offers taken");

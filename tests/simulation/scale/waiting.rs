@@ -4,7 +4,7 @@
 use zhit_core::broker::{Action, Machine};
 use zhit_core::protocol::limits::{PROMISES_PER_INTERVAL, WANTED_HOSTS_MAX};
 use zhit_core::protocol::mesh::{News, PoolNews, Room, Want};
-use zhit_core::protocol::message::{Open, RefusalReason, Withdraw};
+use zhit_core::protocol::message::{Open, RefusalReason, Search, Terms, Withdraw};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
 
 use super::cost::INTERVAL;
@@ -82,9 +82,15 @@ impl Bench {
                 hit,
                 attach: Attach(1),
                 attempt: Attempt(1),
-                pool: POOL.to_owned(),
-                queue: true,
-                moves: true,
+                terms: Terms {
+                    pool: POOL.to_owned(),
+                    ..Terms::default()
+                },
+                search: Search {
+                    queue: true,
+                    moves: true,
+                    ..Search::default()
+                },
                 ..Open::default()
             })
         });

@@ -294,7 +294,7 @@ fn start_request(world: &mut World, index: usize) {
         let next = NextHandler::NotBegun("no server works".to_owned());
         return hit.on_end(now, End { reply: None, next }, &mut worker.thread.slot_loop.actions);
     }
-    let (client, request) = if hit.lease().server_speaks_first {
+    let (client, request) = if hit.lease().terms.server_speaks_first {
         (SUBJECT, 1)
     } else {
         let body = hit.next_input().expect("a request has input").bytes;

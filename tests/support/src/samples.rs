@@ -9,6 +9,7 @@ use zhit_core::protocol::limits::{
     PONG_WORKERS_MAX, SEGMENTS_MAX,
 };
 use zhit_core::protocol::message::*;
+use zhit_core::protocol::message::{CallerInfo, Grant, Search, Source, Terms};
 use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, TraceId, WorkerId};
 
 /// A message and its name in the tests.
@@ -206,9 +207,48 @@ fn open() -> Open {
         hit: HIT,
         attach: Attach(1),
         attempt: Attempt(1),
-        ttl_ms: 15_000,
-        pool: "default".into(),
+        terms: Terms {
+            ttl_ms: 15_000,
+            pool: "default".into(),
+            ..Terms::default()
+        },
         ..Open::default()
+    }
+}
+
+fn open_to_slot() -> Open {
+    Open {
+        is_repeat: true,
+        packet: whole(1, "Hello"),
+        terms: Terms {
+            timeout_ms: 1000,
+            server_speaks_first: true,
+            fails_fast: true,
+            needs_public_pool: true,
+            ..open().terms
+        },
+        caller: CallerInfo {
+            trace: TraceId([7; 16]),
+            ..CallerInfo::default()
+        },
+        source: Source {
+            listener: 9,
+            ..Source::default()
+        },
+        search: Search {
+            was_queued: true,
+            is_pinned: true,
+            cluster: "shop".into(),
+            spare_ms: Some(450),
+            ..Search::default()
+        },
+        grant: Grant {
+            term: TERM,
+            owner: "web".into(),
+            needs_program: true,
+            reminders: 2,
+        },
+        ..open()
     }
 }
 
@@ -216,18 +256,26 @@ fn opening() -> Vec<Sample> {
     let again = Open {
         attempt: Attempt(u32::MAX),
         attach: Attach(2),
-        queue: true,
-        moves: false,
         resume: true,
-        term: TERM,
         dir: DIR,
         age_ms: 1234,
+        search: Search {
+            queue: true,
+            ..Search::default()
+        },
+        grant: Grant {
+            term: TERM,
+            ..Grant::default()
+        },
         ..open()
     };
     let one_shot = Open {
-        queue: true,
-        moves: true,
         packet: whole(1, "Hello"),
+        search: Search {
+            queue: true,
+            moves: true,
+            ..Search::default()
+        },
         ..open()
     };
     let large = Open {
@@ -240,39 +288,39 @@ fn opening() -> Vec<Sample> {
         start_ticks: 123_456,
     });
     let watched = Open {
-        waited_ms: 60_000,
-        process,
-        spreads: true,
-        host: "beta".into(),
-        label: "page /orders".into(),
-        wanted_host: "gamma".into(),
-        starts_over: true,
-        origin: "web1 at 192.0.2.5".into(),
+        terms: Terms {
+            starts_over: true,
+            ..open().terms
+        },
+        caller: CallerInfo {
+            waited_ms: 60_000,
+            label: "page /orders".into(),
+            origin: "web1 at 192.0.2.5".into(),
+            ..CallerInfo::default()
+        },
+        source: Source {
+            process,
+            host: "beta".into(),
+            ..Source::default()
+        },
+        search: Search {
+            spreads: true,
+            wanted_host: "gamma".into(),
+            ..Search::default()
+        },
         ..open()
     };
     let held = Open {
-        hold: true,
-        is_socket_caller: true,
-        process,
+        terms: Terms {
+            hold: true,
+            is_socket_caller: true,
+            ..open().terms
+        },
+        source: Source {
+            process,
+            ..Source::default()
+        },
         ..open()
-    };
-    let to_slot = Open {
-        term: TERM,
-        timeout_ms: 1000,
-        owner: "web".into(),
-        server_speaks_first: true,
-        listener: 9,
-        was_queued: true,
-        trace: TraceId([7; 16]),
-        needs_program: true,
-        is_pinned: true,
-        cluster: "shop".into(),
-        spare_ms: Some(450),
-        is_repeat: true,
-        reminders: 2,
-        fails_fast: true,
-        needs_public_pool: true,
-        ..one_shot.clone()
     };
     vec![
         sample("OPEN.empty", Message::Open(open())),
@@ -281,7 +329,7 @@ fn opening() -> Vec<Sample> {
         sample("OPEN.second-frame", Message::Open(large)),
         sample("OPEN.process", Message::Open(watched)),
         sample("OPEN.hold", Message::Open(held)),
-        sample("OPEN.to-slot", Message::Open(to_slot)),
+        sample("OPEN.to-slot", Message::Open(open_to_slot())),
     ]
 }
 

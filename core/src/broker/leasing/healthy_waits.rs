@@ -48,7 +48,7 @@ impl Leasing {
             let is_first_time = pending.had_time || is_planted(Bug::SentAgain);
             // WANT reports this time, and a guest's starts over with each OPEN. So for a guest, every wait is short.
             let is_short = pending.waited(shared.now) < short;
-            pending.open.moves && pending.is_urgent(shared.now) && is_short && is_first_time
+            pending.open.search.moves && pending.is_urgent(shared.now) && is_short && is_first_time
         };
         let due = self.queue.of_pool(pool).filter(is_due);
         let due: Vec<HitKey> = due.map(|pending| pending.open.hit).collect();

@@ -24,7 +24,7 @@ mod tests {
     use crate::broker::queue::PendingOpen;
     use crate::broker::testing::{config, peer, receive, register};
     use crate::corruption::{Corruption, assert_noticed};
-    use crate::protocol::message::Open;
+    use crate::protocol::message::{Open, Terms};
     use crate::protocol::{Attach, HitKey, Message, Moment};
 
     const NOW: Moment = Moment::from_micros(60_000_000);
@@ -33,7 +33,10 @@ mod tests {
         Open {
             hit: HitKey::from_bytes([1; 16]),
             attach: Attach(1),
-            pool: "default".to_owned(),
+            terms: Terms {
+                pool: "default".to_owned(),
+                ..Terms::default()
+            },
             ..Open::default()
         }
     }

@@ -10,7 +10,7 @@ use crate::broker::{Action, Shared};
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
 use crate::protocol::message::{
-    ClosedReason, DeclineReason, Declined, Message, Open, OpenKind, Records, RefusalReason, Withdraw,
+    ClosedReason, DeclineReason, Declined, Grant, Message, Open, OpenKind, Records, RefusalReason, Withdraw,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
@@ -169,8 +169,8 @@ impl Leasing {
             shared.send(from, placement);
             // The client now waits for its old slot, which may be frozen. If it came for a slot that ROOM promised,
             // that slot must go to another client (rule Q1).
-            self.wants.on_client(&open.pool);
-            return self.serve_queue(shared, &open.pool);
+            self.wants.on_client(&open.terms.pool);
+            return self.serve_queue(shared, &open.terms.pool);
         }
         if lease.was_served() {
             open.forbid_start();
@@ -181,23 +181,20 @@ impl Leasing {
     }
 
     /// Forwards an OPEN to the slot of its Hit.
-    fn forward_open(&self, shared: &mut Shared, open: Open) {
+    fn forward_open(&self, shared: &mut Shared, mut open: Open) {
         let Some(lease) = self.leases.get(open.hit) else {
             return;
         };
         if let Some(slot) = shared.registry.peer_of(lease.slot()) {
-            let term = shared.config.term;
-            let owner = lease.owner().to_owned();
             // A worker that is known to be unable to start its program is chosen only if no other worker can serve the
             // Hit.
             let worker = shared.registry.worker(lease.slot().0);
-            let open = Open {
-                term,
-                owner,
+            open.grant = Grant {
+                term: shared.config.term,
+                owner: lease.owner().to_owned(),
                 reminders: lease.reminders(),
                 needs_program: worker.is_some_and(|worker| !worker.lacks_program())
                     && !is_planted(Bug::UsesWorkerWithoutProgram),
-                ..open
             };
             shared.send(slot, Message::Open(open));
         }
@@ -249,8 +246,10 @@ impl Leasing {
     pub(super) fn recheck(&mut self, shared: &mut Shared, hit: HitKey) {
         let pool = self.pool_of(&shared.registry, hit).unwrap_or_default().to_owned();
         if let Some(lease) = self.leases.get_mut(hit) {
-            let open = lease.recheck(shared.now);
-            self.forward_open(shared, Open { hit, pool, ..open });
+            let mut open = lease.recheck(shared.now);
+            open.hit = hit;
+            open.terms.pool = pool;
+            self.forward_open(shared, open);
         }
     }
 

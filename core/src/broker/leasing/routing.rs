@@ -38,12 +38,12 @@ impl Leasing {
         let is_leased = lease.is_some();
         if head.command == Command::Opened
             && let Some(open) = lease.as_ref().and_then(|lease| lease.unanswered())
-            && open.was_queued
+            && open.search.was_queued
         {
             // Record the wait now rather than at the lease, because other slots may have declined the Hit in between.
             shared
                 .totals
-                .add_wait(&open.pool, Duration::from_millis(open.waited_ms.into()));
+                .add_wait(&open.terms.pool, Duration::from_millis(open.caller.waited_ms.into()));
         }
         let to = lease.and_then(|lease| lease.route_to_client(head));
         if head.command == Command::Opened && is_leased {

@@ -77,7 +77,7 @@ impl Leasing {
         // A client may already be queued with this Hit's key. If that client named another pool, its permission for
         // this pool was never checked, so it must not get the Hit.
         let pool = shared.registry.worker(slot.0).map(|worker| worker.pool.clone());
-        let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.pool);
+        let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.terms.pool);
         if let Some(pending) = self.queue.remove(hit).filter(is_for_pool) {
             lease.set_client(pending.open.attach, pending.client);
         }

@@ -10,7 +10,8 @@ use crate::permissions::{AccessRole, Principal};
 use crate::protocol::head::{Command, Head};
 use crate::protocol::limits::{ENDED_KEYS_MAX, records_kept_for};
 use crate::protocol::message::{
-    self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Withdraw,
+    self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Search, Terms,
+    Withdraw,
 };
 use crate::protocol::tables::{Table, cell};
 use crate::protocol::{Attach, Attempt, Incarnation, SlotId, Term, WorkerId};
@@ -243,10 +244,7 @@ fn open(hit: u8, attempt: u32) -> Open {
         hit: key(hit),
         attach: Attach(1),
         attempt: Attempt(attempt),
-        queue: true,
         age_ms: (attempt - 1) * 1000,
-        ttl_ms: TTL.as_millis() as u32,
-        pool: "default".to_owned(),
         packet: Packet {
             ack: AckPoint {
                 seq: 1,
@@ -255,6 +253,15 @@ fn open(hit: u8, attempt: u32) -> Open {
             },
             seq: 1,
             ..Packet::default()
+        },
+        terms: Terms {
+            ttl_ms: TTL.as_millis() as u32,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        search: Search {
+            queue: true,
+            ..Search::default()
         },
         ..Open::default()
     }
@@ -342,17 +349,16 @@ fn client_events() -> Vec<(&'static str, Event)> {
         ("OPEN without waiting, no slot idle", |b| {
             occupy_idle_slots(b);
             let queue = false;
-            b.open("client", Open { queue, ..open(1, 1) });
+            b.open("client", open(1, 1).with(|open| open.search.queue = queue));
         }),
         ("OPEN without waiting, no worker in the pool", |b| {
             let (queue, pool) = (false, "nobody".to_owned());
             b.open(
                 "client",
-                Open {
-                    queue,
-                    pool,
-                    ..open(1, 1)
-                },
+                open(1, 1).with(|open| {
+                    open.search.queue = queue;
+                    open.terms.pool = pool;
+                }),
             );
         }),
         ("OPEN, the next attempt", |b| b.open("client", open(1, 2))),
@@ -399,11 +405,10 @@ fn occupy_idle_slots(bench: &mut Bench) {
     for number in 20..24 {
         bench.open(
             "filler",
-            Open {
-                queue: false,
-                moves: false,
-                ..open(number, 1)
-            },
+            open(number, 1).with(|open| {
+                open.search.queue = false;
+                open.search.moves = false;
+            }),
         );
     }
     bench.out.clear();
@@ -561,12 +566,11 @@ fn a_late_withdraw_does_not_replace_a_newer_one() {
 fn the_client_that_has_waited_longest_gets_the_next_slot() {
     let mut bench = Bench::new();
     for (number, waited_ms) in [(1, 0), (2, 9000), (3, 500), (4, 500)] {
-        let open = Open {
-            hit: key(number),
-            queue: true,
-            waited_ms,
-            ..open(1, 1)
-        };
+        let open = open(1, 1).with(|open| {
+            open.hit = key(number);
+            open.search.queue = true;
+            open.caller.waited_ms = waited_ms;
+        });
         bench.open("client", open);
     }
     assert_eq!(bench.hits_for_slots(4), [2, 3, 4, 1].map(key));
@@ -611,7 +615,7 @@ fn ping_names_a_pool_that_clients_wait_for_and_that_has_no_worker() {
     bench.register("slot", 1, None);
     assert_eq!(trouble(&mut bench), "");
     let pool = "pages".to_owned();
-    bench.open("client", Open { pool, ..open(1, 1) });
+    bench.open("client", open(1, 1).with(|open| open.terms.pool = pool));
     assert_eq!(
         trouble(&mut bench),
         "clients are waiting for pool pages, which has no worker; start one: zhit worker --pool pages"
@@ -1227,10 +1231,7 @@ fn a_client_that_does_not_wait_is_not_queued_when_a_slot_declines() {
     for (slots, answer) in [(1, "PLACEMENT (Busy) to client"), (2, "OPEN to idle")] {
         let mut bench = Bench::new();
         bench.register("slot", 1, None);
-        let without_waiting = Open {
-            queue: false,
-            ..open(1, 1)
-        };
+        let without_waiting = open(1, 1).with(|open| open.search.queue = false);
         bench.open("client", without_waiting);
         if slots == 2 {
             bench.register("idle", 2, None);
@@ -1326,10 +1327,7 @@ fn a_slot_can_only_report_its_own_state() {
 fn a_waiting_client_cannot_change_its_pool() {
     let mut bench = Bench::new();
     bench.open("client", open(1, 1));
-    let elsewhere = Open {
-        pool: "other".to_owned(),
-        ..open(1, 2)
-    };
+    let elsewhere = open(1, 2).with(|open| open.terms.pool = "other".to_owned());
     bench.open("client", elsewhere);
     bench.open("client'", open(2, 1));
     bench.register("slot", 1, None);
@@ -1466,12 +1464,11 @@ fn renaming_a_guest_does_not_refuse_its_waiting_clients() {
 fn an_open_for_another_pool_does_not_get_a_reported_hit() {
     for (resume, age_ms) in [(true, 1000), (false, 0)] {
         let mut bench = successor(&[], &[worker_state(true, Some(last_hit(key(1), None)))]);
-        let elsewhere = Open {
-            pool: "other".to_owned(),
-            resume,
-            age_ms,
-            ..open(1, 2)
-        };
+        let elsewhere = open(1, 2).with(|open| {
+            open.terms.pool = "other".to_owned();
+            open.resume = resume;
+            open.age_ms = age_ms;
+        });
         bench.open("client", elsewhere);
         bench.register("slot", 1, Some(key(1)));
         bench.sent();
@@ -1496,10 +1493,7 @@ fn the_wait_of_a_guest_counts_from_its_first_open() {
         let other = bench.admit("other", role, None);
         bench.open("client", open(1, 1));
         bench.advance(INTERVAL);
-        let long = Open {
-            waited_ms: 60_000,
-            ..open(2, 1)
-        };
+        let long = open(2, 1).with(|open| open.caller.waited_ms = 60_000);
         bench.receive_open("other", other, long.clone());
         bench.advance(INTERVAL);
         bench.open("client", open(3, 1));
@@ -1523,7 +1517,11 @@ fn hosts_with_a_shared_key_take_turns() {
     owners.for_each(|owner| owner.is_shared = true);
     for (hit, host) in [(1, "zhit-0"), (2, "zhit-0"), (3, "zhit-0"), (4, "zhit-1"), (5, "")] {
         let host = host.to_owned();
-        bench.receive_open(&format!("client{hit}"), shared, Open { host, ..open(hit, 1) });
+        bench.receive_open(
+            &format!("client{hit}"),
+            shared,
+            open(hit, 1).with(|open| open.source.host = host),
+        );
     }
     let queue = bench.machine.leasing.queue();
     assert_eq!(queue.count_of("zhit"), 5);

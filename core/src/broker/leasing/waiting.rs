@@ -20,14 +20,14 @@ use crate::protocol::{HitKey, Moment, Peer, WorkerInstance};
 
 impl Leasing {
     /// Handles the OPEN of a Hit that has no slot, and is not in the queue.
-    pub(super) fn lease_or_enqueue(&mut self, shared: &mut Shared, from: Peer, open: Open) {
-        if open.spreads && !open.queue && shared.prefers_other_host(&open) {
+    pub(super) fn lease_or_enqueue(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
+        if open.search.spreads && !open.search.queue && shared.prefers_other_host(&open) {
             self.bar_earlier_attempts(shared, &open);
             return shared.refuse(from, &open, RefusalReason::Busy);
         }
-        self.wants.on_client(&open.pool);
+        self.wants.on_client(&open.terms.pool);
         if !is_planted(Bug::HoldsBesideOthers) {
-            self.permits.recall(shared, &open.pool, open.listener);
+            self.permits.recall(shared, &open.terms.pool, open.source.listener);
         }
         if let Some(slot) = self.take_for_new_client(shared, &open) {
             return self.lease(shared, slot, PendingOpen::new(shared.now, from, &open), open);
@@ -36,7 +36,7 @@ impl Leasing {
             self.bar_earlier_attempts(shared, &open);
             return shared.refuse(from, &open, reason);
         }
-        let open = Open { queue: true, ..open };
+        open.search.queue = true;
         self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
         self.on_queued(shared, open.hit);
     }
@@ -45,8 +45,8 @@ impl Leasing {
     /// a listener's backlog came first.
     fn take_for_new_client(&self, shared: &mut Shared, open: &Open) -> Option<SlotKey> {
         if is_planted(Bug::DoubleLease) {
-            shared.registry.any_slot(&open.pool)
-        } else if self.permits.is_recalled(&open.pool) || shared.excludes(open) {
+            shared.registry.any_slot(&open.terms.pool)
+        } else if self.permits.is_recalled(&open.terms.pool) || shared.excludes(open) {
             None
         } else {
             shared.take_for(open)
@@ -59,7 +59,7 @@ impl Leasing {
             Some(RefusalReason::QueueFull)
         } else if Self::must_move_on(shared, open) {
             Some(RefusalReason::NoWorker)
-        } else if open.queue || self.keeps_redirected_client(shared, open) {
+        } else if open.search.queue || self.keeps_redirected_client(shared, open) {
             None
         } else if shared.count_for(open).slots == 0 {
             Some(RefusalReason::NoWorker)
@@ -70,18 +70,20 @@ impl Leasing {
 
     /// Whether this client can use other hosts, and the pool's workers here leave their clients to those hosts.
     fn must_move_on(shared: &Shared, open: &Open) -> bool {
-        let has_workers = shared.registry.count(&open.pool).slots > 0 || shared.excludes(open);
-        open.moves && has_workers && shared.leaves_to_others(&open.pool)
+        let has_workers = shared.registry.count(&open.terms.pool).slots > 0 || shared.excludes(open);
+        open.search.moves && has_workers && shared.leaves_to_others(&open.terms.pool)
     }
 
     /// Whether a client that another broker sent here joins the queue without having asked to. Such a client is willing
     /// to wait for a sleeping server, whereas other clients first look for a host with a running one.
     fn keeps_redirected_client(&self, shared: &Shared, open: &Open) -> bool {
-        if !open.was_queued || shared.excludes(open) {
+        if !open.search.was_queued || shared.excludes(open) {
             return false;
         }
-        let can_wake_server = shared.reserve(&open.pool).is_some_and(|reserve| reserve.wakeable > 0);
-        can_wake_server || self.lags(shared, &open.pool, open.waited_ms)
+        let can_wake_server = shared
+            .reserve(&open.terms.pool)
+            .is_some_and(|reserve| reserve.wakeable > 0);
+        can_wake_server || self.lags(shared, &open.terms.pool, open.caller.waited_ms)
     }
 
     /// Whether a client that has waited this long in another host's queue has waited much longer than the next client
@@ -95,8 +97,8 @@ impl Leasing {
     /// Finds another slot for a Hit that never started (rule O3). Its client keeps its place in the queue.
     pub(super) fn lease_again(&mut self, shared: &mut Shared, pending: PendingOpen) {
         let hit = pending.open.hit;
-        let pool = pending.open.pool.clone();
-        let queue = pending.open.queue;
+        let pool = pending.open.terms.pool.clone();
+        let queue = pending.open.search.queue;
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
         if pending.is_withdrawn {
@@ -107,7 +109,7 @@ impl Leasing {
         if self.is_stopping {
             return self.refuse(shared, &pending, RefusalReason::Leaving);
         }
-        self.permits.recall(shared, &pool, pending.open.listener);
+        self.permits.recall(shared, &pool, pending.open.source.listener);
         self.queue.enqueue(pending, true);
         self.serve_queue(shared, &pool);
         self.send_away(shared, &pool);
@@ -121,15 +123,16 @@ impl Leasing {
     /// If this client is queued, sends it its position and asks other hosts for a slot.
     pub(super) fn on_queued(&mut self, shared: &mut Shared, hit: HitKey) {
         self.queue.mark_as_queued(hit);
-        let on_demand = self.queue.get(hit).map(|pending| &pending.open.pool);
+        let on_demand = self.queue.get(hit).map(|pending| &pending.open.terms.pool);
         if let Some(pool) = on_demand.filter(|pool| shared.reserve(pool).is_some()).cloned() {
             self.wake(shared, &pool);
         }
         let Some(pending) = self.queue.get(hit) else { return };
-        let Open { pool, listener, .. } = &pending.open;
+        let pool = &pending.open.terms.pool;
+        let listener = pending.open.source.listener;
         let reserve = shared.reserve(pool).unwrap_or_default();
         let SlotOccupancy { slots, busy } = shared.count_for(&pending.open);
-        let may_keep_backlog = slots > 0 && self.only_offers_serve(shared, pool, *listener);
+        let may_keep_backlog = slots > 0 && self.only_offers_serve(shared, pool, listener);
         let placement = Placement {
             hit,
             attempt: pending.open.attempt,
@@ -143,13 +146,13 @@ impl Leasing {
             } else {
                 String::new()
             },
-            has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, *listener, pending.client),
+            has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, listener, pending.client),
             is_waking: !reserve.has_server && reserve.coming > 0,
             wakes_servers: Some(slots > 0 && (reserve.is_waking || reserve.wakeable > 0)),
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));
-        if pending.open.moves {
+        if pending.open.search.moves {
             let waiting = WaitingClients {
                 waited: pending.waited(shared.now),
                 wakes_enough: self.wakes_enough(shared, pool),
@@ -201,12 +204,9 @@ impl Leasing {
 
     /// Leases a slot to a client that has just left the queue.
     fn lease_to_queued(&mut self, shared: &mut Shared, slot: SlotKey, queued: &PendingOpen) {
+        let mut open = queued.open.clone();
         // The slot writes this waiting time to the log.
-        let waited_ms = milliseconds(queued.waited(shared.now));
-        let open = Open {
-            waited_ms,
-            ..queued.open.clone()
-        };
+        open.caller.waited_ms = milliseconds(queued.waited(shared.now));
         let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(queued);
         self.lease(shared, slot, pending, open);
     }
@@ -392,7 +392,7 @@ impl Leasing {
 
 /// Whether this client must keep waiting for a healthy worker instead of taking a failing worker's slot.
 fn must_wait(wait: &WaitForHealthy, now: Moment, client: &PendingOpen) -> bool {
-    let waited = if client.open.was_queued {
+    let waited = if client.open.search.was_queued {
         client.queued_for(now)
     } else {
         Duration::ZERO

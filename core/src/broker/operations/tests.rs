@@ -3,7 +3,9 @@ use super::*;
 use crate::broker::Machine;
 use crate::protocol::limits::RELOADS_REMEMBERED_MAX;
 use crate::protocol::mesh::{News, PoolNews, Want};
-use crate::protocol::message::{Demand, Disconnect, Listens, Open, Ping, RefusalReason, Register, ServerState};
+use crate::protocol::message::{
+    Demand, Disconnect, Listens, Open, Ping, RefusalReason, Register, Search, ServerState, Terms,
+};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
 const START: Moment = Moment::from_micros(100_000_000);
@@ -80,8 +82,14 @@ fn open(number: u8, pool: &str, is_pinned: bool) -> Message {
         hit: HitKey::from_bytes([number; 16]),
         attach: Attach(1),
         attempt: Attempt(1),
-        pool: pool.to_owned(),
-        is_pinned,
+        terms: Terms {
+            pool: pool.to_owned(),
+            ..Terms::default()
+        },
+        search: Search {
+            is_pinned,
+            ..Search::default()
+        },
         ..Open::default()
     })
 }
@@ -89,7 +97,7 @@ fn open(number: u8, pool: &str, is_pinned: bool) -> Message {
 /// The slot that gets a lease, and whether it must have its program; or else the refusal.
 fn result(mut actions: Vec<Action>) -> Result<(Peer, bool), Option<RefusalReason>> {
     match actions.pop() {
-        Some(Action::Send(slot, Message::Open(open))) => Ok((slot, open.needs_program)),
+        Some(Action::Send(slot, Message::Open(open))) => Ok((slot, open.grant.needs_program)),
         Some(Action::Send(_, Message::Placement(placement))) => Err(placement.refusal),
         other => panic!("no answer: {other:?}"),
     }
@@ -277,7 +285,7 @@ fn assert_is_held(broker: &mut Broker, moves: bool) {
     for (number, waited_ms, expected) in [(1, 999, held), (2, 1000, served)] {
         let mut message = open(number, "default", false);
         if let Message::Open(open) = &mut message {
-            (open.moves, open.was_queued, open.waited_ms) = (moves, true, waited_ms);
+            (open.search.moves, open.search.was_queued, open.caller.waited_ms) = (moves, true, waited_ms);
         }
         assert_eq!(result(broker.receive("a", message)), expected);
     }

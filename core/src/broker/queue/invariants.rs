@@ -10,7 +10,7 @@ impl Queue {
         let mut owners = HitsPerOwner::default();
         for (hit, pending) in &self.opens {
             assert_eq!(*hit, pending.open.hit, "Queue::opens");
-            owners.add(&pending.open.owner);
+            owners.add(&pending.open.grant.owner);
         }
         assert_eq!(self.owners, owners, "Queue::owners");
         let mut in_lines = 0;
@@ -36,10 +36,10 @@ impl Queue {
                 let Some(pending) = self.opens.get(hit) else {
                     panic!("Queue::opens lacks {}", hit.id());
                 };
-                assert_eq!(pending.open.pool, pool, "an OPEN is in the wrong pool");
+                assert_eq!(pending.open.terms.pool, pool, "an OPEN is in the wrong pool");
                 assert_eq!(pending.origin(), origin, "an OPEN is in the wrong line");
                 assert_eq!(pending.ticket, *ticket, "an OPEN has the wrong ticket");
-                *listeners.entry(pending.open.listener).or_insert(0) += 1;
+                *listeners.entry(pending.open.source.listener).or_insert(0) += 1;
             }
         }
         assert_eq!(lines.order, order, "Lines::order of {pool}");

@@ -1,5 +1,6 @@
 use super::OpenKind::{First, Repeat, Resume, UnansweredRepeat};
 use super::*;
+use crate::protocol::message::Search;
 
 const NO_DIR: DirId = DirId([0; 16]);
 const DIR: DirId = DirId([1; 16]);
@@ -36,8 +37,11 @@ fn all_opens() -> Vec<(Open, OpenKind)> {
                     resume,
                     dir,
                     age_ms,
-                    was_queued,
                     is_repeat,
+                    search: Search {
+                        was_queued,
+                        ..Search::default()
+                    },
                     ..Open::default()
                 };
                 all.push((open, kind));
@@ -74,7 +78,7 @@ fn only_an_open_without_an_age_is_an_original_or_a_new_arrival() {
             Open {
                 age_ms: 0,
                 resume: false,
-                was_queued: false,
+                search: Search { was_queued: false, .. },
                 ..
             }
         );

@@ -1,8 +1,10 @@
 use std::time::Duration;
 
+use std::sync::LazyLock;
+
 use super::*;
 use crate::lender::{Cause, Phase};
-use crate::protocol::message::{ClosedReason, Open, Register};
+use crate::protocol::message::{ClosedReason, Grant, Open, Register, Terms};
 use crate::protocol::{Attach, Message, Term};
 use crate::slot::{CurrentHit, RequestProgress, Running};
 use crate::state::Step;
@@ -37,15 +39,12 @@ impl Io for Script {
     type Loan = ();
     type Returned = ();
 
-    fn describe(key: &HitKey) -> (HitKey, PassedClient<'_>) {
-        let label = "/label";
-        (
-            *key,
-            PassedClient {
-                label,
-                ..PassedClient::default()
-            },
-        )
+    fn describe(key: &HitKey) -> (HitKey, &CallerInfo) {
+        static CALLER: LazyLock<CallerInfo> = LazyLock::new(|| CallerInfo {
+            label: "/label".to_owned(),
+            ..CallerInfo::default()
+        });
+        (*key, &CALLER)
     }
 
     fn reserve_server(&mut self, _: bool) -> Reserved {
@@ -103,8 +102,14 @@ impl Bench {
         let lease = Open {
             hit: KEY,
             attach: Attach(1),
-            is_socket_caller: true,
-            term: Term(1),
+            terms: Terms {
+                is_socket_caller: true,
+                ..Terms::default()
+            },
+            grant: Grant {
+                term: Term(1),
+                ..Grant::default()
+            },
             ..Open::default()
         };
         for message in [crate::slot::tests::registered(1), Message::Open(lease)] {
@@ -170,7 +175,7 @@ fn a_connection_waits_until_the_slot_has_a_server() {
     assert!(bench.arrive(KEY).is_empty() && matches!(bench.connection, CallerConnection::Connecting(_)));
     bench.io.reserved = Reserved::Server;
     assert_eq!(bench.connect(), ["serve"]);
-    assert_eq!(bench.slot.hit().unwrap().lease().label, "/label");
+    assert_eq!(bench.slot.hit().unwrap().lease().caller.label, "/label");
 }
 
 #[test]

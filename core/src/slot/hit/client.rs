@@ -9,29 +9,18 @@ use crate::protocol::calls::Calls;
 use crate::protocol::limits::{
     CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, SERVED_REPLY_BYTES_MAX, WINDOW_BYTES,
 };
-use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
+use crate::protocol::message::{
+    CallerInfo, Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach,
+};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Receiver, Sender, Violation};
 use crate::protocol::time::earliest;
-use crate::protocol::{Attach, Attempt, Message, Moment, Peer, Status, TraceId};
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer, Status};
 use crate::slot::{Action, Registration};
 use crate::state::Step;
 
 /// An error means that the client has broken the protocol (rule S3).
 type ProtocolCheck = Result<(), Violation>;
-
-/// What a listener says about the client whose connection it passes.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PassedClient<'a> {
-    /// Its name for the Hit.
-    pub label: &'a str,
-    /// The caller's trace id, unless OPEN or ATTACH already carried it.
-    pub trace: TraceId,
-    /// The client's identity, if it connected over TCP.
-    pub origin: &'a str,
-    /// How long it has waited in the listener, in milliseconds.
-    pub waited_ms: u32,
-}
 
 /// The client that is attached, or was attached last.
 #[derive(Clone, Debug)]
@@ -97,18 +86,18 @@ impl Hit {
 
     /// Whether none of the client's further requests may start (rule S6).
     pub(super) const fn is_stopped_by_failure(&self) -> bool {
-        self.lease.fails_fast && self.client.has_failed
+        self.lease.terms.fails_fast && self.client.has_failed
     }
 
     /// Whether the client still has a copy of everything it sent, and would ask for another slot (rule O3).
     pub fn client_can_start_over(&self) -> bool {
         let is_at_start = self.answered == 0 && self.requests.received() <= REPEATABLE_BYTES_MAX;
-        is_at_start && self.lease.starts_over && self.opened.client == 0
+        is_at_start && self.lease.terms.starts_over && self.opened.client == 0
     }
 
     /// Whether the process that opened the Hit holds it for other clients.
     pub const fn has_holder(&self) -> bool {
-        self.lease.hold
+        self.lease.terms.hold
     }
 
     /// Handles a message about this Hit, which arrived on this route.
@@ -299,11 +288,11 @@ impl Hit {
             self.opened.attempt = reattach.attempt;
             self.opened.fails_fast = Some(reattach.fails_fast);
             self.opened.pool = Some(registration.me.pool.clone());
-            self.lease.timeout_ms = reattach.timeout_ms;
-            self.lease.fails_fast = reattach.fails_fast;
-            self.lease.trace = reattach.trace;
+            self.lease.terms.timeout_ms = reattach.timeout_ms;
+            self.lease.terms.fails_fast = reattach.fails_fast;
+            self.lease.caller.trace = reattach.trace;
             if let Some(label) = &reattach.label {
-                self.lease.label.clone_from(label);
+                self.lease.caller.label.clone_from(label);
             }
             self.client = Client {
                 makes_call: reattach.makes_call,
@@ -379,12 +368,13 @@ impl Hit {
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
     /// [`Peer::SAME_THREAD`]. After an offer, there was no OPEN from the client, so label and origin arrive only this
     /// way.
-    pub fn on_client_passed(&mut self, client: PassedClient<'_>) {
-        self.lease.waited_ms = self.lease.waited_ms.max(client.waited_ms);
-        client.origin.clone_into(&mut self.lease.origin);
-        client.label.clone_into(&mut self.lease.label);
-        if !client.trace.is_none() {
-            self.lease.trace = client.trace;
+    pub fn on_client_passed(&mut self, passed: &CallerInfo) {
+        let caller = &mut self.lease.caller;
+        caller.waited_ms = caller.waited_ms.max(passed.waited_ms);
+        caller.origin.clone_from(&passed.origin);
+        caller.label.clone_from(&passed.label);
+        if !passed.trace.is_none() {
+            caller.trace = passed.trace;
         }
         self.awaits_connection = false;
         self.client.route = Some(Peer::SAME_THREAD);
@@ -401,7 +391,7 @@ impl Hit {
 
     /// The time limit for each of the client's requests.
     pub fn timeout(&self) -> Option<Duration> {
-        let timeout = Duration::from_millis(self.lease.timeout_ms.into());
+        let timeout = Duration::from_millis(self.lease.terms.timeout_ms.into());
         Some(timeout).filter(|timeout| !timeout.is_zero())
     }
 
@@ -498,7 +488,7 @@ impl Hit {
     /// suspended, so it gets less time. A suspended listener has more callers in the queue, and each of them would
     /// otherwise occupy a slot for the whole ttl.
     fn silence_max(&self) -> Duration {
-        if self.awaits_connection && !self.client.has_come && self.lease.listener != 0 {
+        if self.awaits_connection && !self.client.has_come && self.lease.source.listener != 0 {
             PASSED_WITHIN
         } else {
             self.ttl()

@@ -7,14 +7,8 @@ impl Hit {
     pub(in crate::slot) fn check_invariants(&self) {
         let (started, answered) = (self.started, self.answered);
         self.client.check_invariants();
-        assert_eq!(self.lease.hit, self.opened.hit, "Hit::lease is for another key");
-        assert!(
-            self.lease.attach <= self.opened.attach,
-            "Hit::opened has gone back to {:?}",
-            self.opened.attach
-        );
         assert!(answered <= started, "Hit::answered is {answered} of {started}");
-        if !self.lease.is_socket_caller {
+        if !self.lease.terms.is_socket_caller {
             assert!(
                 !self.awaits_connection,
                 "Hit::awaits_connection is set, but no listener opened {}",
@@ -55,9 +49,9 @@ mod tests {
 
     use super::*;
     use crate::corruption::{Corruption, assert_noticed};
+    use crate::protocol::Moment;
     use crate::protocol::message::{Channel, ClosedReason};
     use crate::protocol::stream::Receiver;
-    use crate::protocol::{Attach, HitKey, Moment};
     use crate::slot::hit::Overdue;
     use crate::slot::tests::running_slot;
 
@@ -77,8 +71,6 @@ mod tests {
     fn corruption_is_noticed() {
         let corruptions: &[Corruption<Hit>] = &[
             ("Client::", |hit| hit.client.overdue = Some(Overdue::HandlerRuns)),
-            ("Hit::lease", |hit| hit.lease.hit = HitKey::from_bytes([9; 16])),
-            ("Hit::opened", |hit| hit.lease.attach = Attach(2)),
             ("Hit::answered", |hit| hit.answered = 2),
             ("Hit::awaits_connection", |hit| hit.awaits_connection = true),
             ("Hit::unknown_to_broker_until", |hit| {

@@ -61,7 +61,7 @@ impl Hit {
             held_ms: ms_since(self.began_at),
             seq: self.started,
             elapsed_ms: request.map_or(0, |request| ms_since(request.started_at)),
-            label: self.lease.label.clone(),
+            label: self.lease.caller.label.clone(),
             user: self.origin().to_owned(),
             idle_ms: request.is_none().then(|| ms_since(self.idle_since)),
             ..self.work()
@@ -78,8 +78,8 @@ impl Hit {
             started: self.started,
             answered: self.answered,
             over: self.why_ended().map(|(reason, _)| *reason),
-            owner: self.lease.owner.clone(),
-            listener: self.lease.listener,
+            owner: self.lease.grant.owner.clone(),
+            listener: self.lease.source.listener,
             cause: match self.why_ended() {
                 Some((ClosedReason::HandlerEnded, note)) => status::note(note),
                 _ => String::new(),

@@ -62,10 +62,7 @@ impl Case {
                 failure: None,
                 calls: Vec::new(),
             },
-            open: Open {
-                needs_program: true,
-                ..lease(1)
-            },
+            open: lease(1).with(|open| open.grant.needs_program = true),
         }
     }
 
@@ -131,13 +128,13 @@ fn each_lease_gets_its_answer() {
         (No,        |_| {},                                 Declined,           "*reserve*, DECLINED (Draining)"),
         (No,        Case::fail_server,                      Refused,            "*reserve*, CLOSED (Done)"),
         (NoProgram, |_| {},                                 Declined,           "*reserve*, DECLINED (NoProgram)"),
-        (NoProgram, |case| case.open.needs_program = false, Accepted,           OPENS),
+        (NoProgram, |case| case.open.grant.needs_program = false, Accepted,           OPENS),
         (Server,    |case| case.resources.has_room = false, Declined,           "DECLINED (Draining)"),
         (Server,    |case| _ = case.lease(),                LeftToSlot,         "*cancel*, OPENED"),
         (Server,    Case::serve_other_client,               LeftToSlot,         "*cancel*, DECLINED (Busy)"),
         (Server,    Case::serve_other_caller,               LeftToSlot,         "DECLINED (Busy)"),
         (Server,    Case::drain,                            LeftToSlot,         "*cancel*, DECLINED (Draining)"),
-        (Server,    |case| case.open.term = Term(1),        LeftToSlot,         "*cancel*, DECLINED (StaleTerm)"),
+        (Server,    |case| case.open.grant.term = Term(1),        LeftToSlot,         "*cancel*, DECLINED (StaleTerm)"),
         (Server,    |case| case.open.resume = true,         LeftToSlot,         "*cancel*, DECLINED (Unknown)"),
         (Server,    |case| case.bench = Bench::new(),       LeftToSlot,         "*cancel*"),
     ];
@@ -263,7 +260,7 @@ fn an_offered_hit_needs_a_program_that_can_start() {
     assert!(case.offers());
     let Bench { slot, now, out } = &mut case.bench;
     let hit = slot.on_client_came(*now, key(9), false, out).unwrap();
-    assert!(hit.lease().needs_program);
+    assert!(hit.lease().grant.needs_program);
 }
 
 /// Rule E5.
@@ -289,7 +286,7 @@ fn declining_a_repeat_also_declines_the_postponed_lease() {
 fn only_a_draining_slot_declines_all_reminders_at_once() {
     for (is_draining, wanted) in [(false, Some(3)), (true, None)] {
         let mut case = Case::new(Reserved::No);
-        case.open.reminders = 3;
+        case.open.grant.reminders = 3;
         if is_draining {
             case.drain();
         }

@@ -63,11 +63,10 @@ fn the_broker_learns_of_a_long_hit_and_of_one_that_is_in_its_way() {
 fn a_slot_does_not_wait_long_for_the_caller_of_a_stopped_listener() {
     for is_passed in [false, true] {
         let mut bench = Bench::registered();
-        bench.receive(Message::Open(Open {
-            is_socket_caller: true,
-            listener: 7,
-            ..lease(1)
-        }));
+        bench.receive(Message::Open(lease(1).with(|open| {
+            open.terms.is_socket_caller = true;
+            open.source.listener = 7;
+        })));
         if is_passed {
             // Its server may still be starting.
             bench.slot.on_client_came(bench.now, key(1), false, &mut bench.out);

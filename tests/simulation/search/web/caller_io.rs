@@ -9,14 +9,14 @@ use std::rc::Rc;
 
 use zhit_core::dialogue::{Dialogue, Line};
 use zhit_core::lender::{Activity, BegunRequest, Cause, Lender, LoanEnd, Phase, View};
-use zhit_core::protocol::message::Released;
+use zhit_core::protocol::message::{CallerInfo, Released};
 use zhit_core::protocol::route::{Routing, handover_endpoint};
 use zhit_core::protocol::{HitKey, Message, Moment, SocketFraming, TraceId};
 use zhit_core::session::{Config, Outbox, Session};
 use zhit_core::slot::admission::{Resources, WorkerCondition};
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
 use zhit_core::slot::turn::LoopIo;
-use zhit_core::slot::{Hit, PassedClient, Resume, Running, Slot};
+use zhit_core::slot::{Hit, Resume, Running, Slot};
 
 use super::caller::{Answer, Caller, Connection, REQUEST_WITHIN, Request};
 use super::line::ServerLine;
@@ -169,14 +169,14 @@ impl Io for CallerIo {
     type Loan = Loan;
     type Returned = Returned;
 
-    fn describe(handover: &Handover) -> (HitKey, PassedClient<'_>) {
-        let client = PassedClient {
-            label: "",
+    fn describe(handover: &Handover) -> (HitKey, &CallerInfo) {
+        static ANONYMOUS: CallerInfo = CallerInfo {
+            label: String::new(),
             trace: TraceId::NONE,
-            origin: "",
+            origin: String::new(),
             waited_ms: 0,
         };
-        (handover.hit, client)
+        (handover.hit, &ANONYMOUS)
     }
 
     fn reserve_server(&mut self, needs_program: bool) -> Reserved {

@@ -118,7 +118,7 @@ impl Scene {
         match self.caller {
             Caller::Local => self.bench.open("client", open),
             Caller::Guest | Caller::SentGuest => {
-                open.was_queued |= self.caller == Caller::SentGuest;
+                open.search.was_queued |= self.caller == Caller::SentGuest;
                 self.bench.receive_open("client", self.guest_key, open);
             }
         }
@@ -248,11 +248,10 @@ fn a_short_wait_gets_a_broken_worker_only_if_none_is_healthy() {
 fn a_new_broker_that_knows_no_healthy_worker_gives_a_short_wait_the_broken_one() {
     let mut scene = Scene::new(&[Local::NotFound], Beta::Absent, Caller::Local);
     scene.bench.machine.shared.started_at = scene.bench.now;
-    scene.deliver(Open {
-        moves: true,
-        spare_ms: Some(50),
-        ..open(1, 1)
-    });
+    scene.deliver(open(1, 1).with(|open| {
+        open.search.moves = true;
+        open.search.spare_ms = Some(50);
+    }));
     scene.bench.advance(INTERVAL / 16);
     assert_eq!(scene.bench.sent(), ["PLACEMENT (queued) to client", "OPEN to w1.1"]);
 }
@@ -331,13 +330,12 @@ fn a_failing_host_serves_a_guest_that_arrives_without_time_to_spare() {
         (Caller::Guest, 0, "PLACEMENT (Busy) to client"),
     ] {
         let mut scene = Scene::new(&[Local::Crashing], Beta::Healthy, caller);
-        scene.deliver(Open {
-            queue: false,
-            moves: true,
-            waited_ms: 5000,
-            spare_ms: Some(spare_ms),
-            ..open(1, 1)
-        });
+        scene.deliver(open(1, 1).with(|open| {
+            open.search.queue = false;
+            open.search.moves = true;
+            open.caller.waited_ms = 5000;
+            open.search.spare_ms = Some(spare_ms);
+        }));
         assert_eq!(scene.bench.sent(), [expected]);
     }
 }
@@ -347,11 +345,10 @@ fn a_repeat_that_overtakes_the_check_does_not_cost_the_client_its_visit() {
     let mut scene = Scene::new(&[Local::Busy], Beta::Failing, Caller::Local);
     for (attempt, spare_ms) in [(1, 10), (2, 0)] {
         let (moves, spare_ms) = (true, Some(spare_ms));
-        scene.deliver(Open {
-            moves,
-            spare_ms,
-            ..open(1, attempt)
-        });
+        scene.deliver(open(1, attempt).with(|open| {
+            open.search.moves = moves;
+            open.search.spare_ms = spare_ms;
+        }));
         assert_eq!(scene.bench.sent(), ["PLACEMENT (queued) to client"]);
         scene.bench.now += STEP;
     }
@@ -364,7 +361,7 @@ fn a_long_interval_does_not_delay_the_end_of_a_hold() {
     let mut scene = Scene::new(MIXED, Beta::Absent, Caller::Local);
     scene.bench.machine.shared.config.interval = INTERVAL * 60;
     let spare_ms = Some(50);
-    scene.deliver(Open { spare_ms, ..open(1, 1) });
+    scene.deliver(open(1, 1).with(|open| open.search.spare_ms = spare_ms));
     scene.bench.advance(INTERVAL / 16);
     assert_eq!(scene.bench.sent(), ["PLACEMENT (queued) to client", "OPEN to w2.1"]);
 }
@@ -415,11 +412,10 @@ fn a_client_that_is_held_beside_a_broken_worker_learns_its_name_and_the_remedy()
     ];
     for (workers, cause) in cases {
         let mut scene = Scene::new(workers, Beta::Absent, Caller::Local);
-        scene.deliver(Open {
-            queue: true,
-            spare_ms: Some(100),
-            ..open(1, 1)
-        });
+        scene.deliver(open(1, 1).with(|open| {
+            open.search.queue = true;
+            open.search.spare_ms = Some(100);
+        }));
         let Some(Action::Send(_, Message::Placement(placement))) = scene.bench.out.pop() else {
             panic!("the client is not queued beside {workers:?}");
         };

@@ -13,11 +13,10 @@ fn the_first_open_gets_no_slot_after_its_repetition_was_refused_or_has_expired()
             let mut bench = Bench::new();
             bench.open(
                 "client",
-                Open {
-                    queue,
-                    age_ms: 1,
-                    ..open(1, 2)
-                },
+                open(1, 2).with(|open| {
+                    open.search.queue = queue;
+                    open.age_ms = 1;
+                }),
             );
             for _ in 0..4 {
                 bench.advance(INTERVAL);

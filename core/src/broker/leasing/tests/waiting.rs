@@ -6,11 +6,10 @@ use crate::protocol::message::Recall;
 const LISTENER: u64 = 7;
 
 fn caller(hit: u8, waited_ms: u32) -> Open {
-    Open {
-        listener: LISTENER,
-        waited_ms,
-        ..open(hit, 1)
-    }
+    open(hit, 1).with(|open| {
+        open.source.listener = LISTENER;
+        open.caller.waited_ms = waited_ms;
+    })
 }
 
 fn pool() -> String {
@@ -158,23 +157,11 @@ fn the_first_clients_go_to_the_idle_slots_of_another_host() {
     bench.hear_news(0);
     bench.out.clear();
     for hit in 1..=3 {
-        bench.open(
-            "client",
-            Open {
-                moves: true,
-                ..open(hit, 1)
-            },
-        );
+        bench.open("client", open(hit, 1).with(|open| open.search.moves = true));
     }
     assert_eq!(bench.turns(), ["queued", "want true of beta", "queued", "queued"]);
     bench.hear_news(5);
-    bench.open(
-        "client",
-        Open {
-            queue: false,
-            ..open(4, 1)
-        },
-    );
+    bench.open("client", open(4, 1).with(|open| open.search.queue = false));
     assert_eq!(
         bench.turns(),
         ["4 to beta (0 idle)"],
@@ -237,13 +224,12 @@ fn a_host_whose_clients_lag_gets_turns_in_the_queue_of_a_full_one() {
     bench.want("beta", true);
     assert_eq!(bench.turns(), ["room 1 for beta"]);
     for (hit, waited_ms) in [(3, 100), (4, 2000)] {
-        let open = Open {
-            queue: false,
-            was_queued: true,
-            waited_ms,
-            host: "beta".to_owned(),
-            ..open(hit, 1)
-        };
+        let open = open(hit, 1).with(|open| {
+            open.search.queue = false;
+            open.search.was_queued = true;
+            open.caller.waited_ms = waited_ms;
+            open.source.host = "beta".to_owned();
+        });
         let from = peer("guest").public();
         bench
             .machine

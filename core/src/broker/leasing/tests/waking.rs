@@ -65,10 +65,7 @@ impl Bench {
 #[test]
 fn one_caller_wakes_one_server_of_three_workers() {
     let mut bench = Bench::sleeping(3);
-    let caller = |attempt| Open {
-        listener: 7,
-        ..open(1, attempt)
-    };
+    let caller = |attempt| open(1, attempt).with(|open| open.source.listener = 7);
     bench.open("client", caller(1));
     bench.open("client", caller(2));
     bench.advance(INTERVAL);
@@ -135,10 +132,11 @@ fn sleeping_servers_are_room_only_for_a_host_that_cannot_wake_enough() {
         (bench.machine).on_public_message(bench.now, peer("beta").public(), None, want, &mut bench.out);
         assert_eq!(bench.orders(), orders);
     }
-    let sent = |hit, was_queued| Open {
-        queue: false,
-        was_queued,
-        ..open(hit, 1)
+    let sent = |hit, was_queued| {
+        open(hit, 1).with(|open| {
+            open.search.queue = false;
+            open.search.was_queued = was_queued;
+        })
     };
     bench.open("client", sent(1, false));
     assert_eq!(

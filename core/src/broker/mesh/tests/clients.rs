@@ -7,7 +7,8 @@ use super::tests::{Bench, add_worker};
 use crate::broker::Machine;
 use crate::broker::testing::{INTERVAL, config, peer, receive};
 use crate::protocol::message::{
-    AckPoint, Data, Direction, KeepAlive, Open, Packet, ProcessIdentity, Records, RefusalReason, Withdraw,
+    AckPoint, Data, Direction, KeepAlive, Open, Packet, ProcessIdentity, Records, RefusalReason, Source, Terms,
+    Withdraw,
 };
 use crate::protocol::mutation::{Bug, assert_broken_by};
 use crate::protocol::{Attach, Attempt, HitKey};
@@ -17,13 +18,19 @@ pub(super) fn open() -> Open {
         hit: HitKey::from_bytes([9; 16]),
         attach: Attach(1),
         attempt: Attempt(1),
-        ttl_ms: 15_000,
-        process: Some(ProcessIdentity {
-            pid: 7,
-            namespace: 1,
-            start_ticks: 8,
-        }),
-        pool: "default".to_owned(),
+        terms: Terms {
+            ttl_ms: 15_000,
+            pool: "default".to_owned(),
+            ..Terms::default()
+        },
+        source: Source {
+            process: Some(ProcessIdentity {
+                pid: 7,
+                namespace: 1,
+                start_ticks: 8,
+            }),
+            ..Source::default()
+        },
         ..Open::default()
     }
 }
@@ -43,7 +50,7 @@ fn a_client_from_another_host_is_served() {
         Action::Send(to, Message::Open(lease)) if *to == peer("slot1") => Some(lease.clone()),
         _ => None,
     });
-    assert_eq!(lease.expect("a lease").process, None, "it is on another host");
+    assert_eq!(lease.expect("a lease").source.process, None, "it is on another host");
     let hit = HitKey::from_bytes([9; 16]);
     let keep_alive = Message::KeepAlive(KeepAlive {
         hit,
@@ -77,12 +84,11 @@ fn a_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
     let mut bench = Bench::new();
     bench.advance(INTERVAL);
     let open_hit = |number: u8, moves: bool| {
-        Message::Open(Open {
-            hit: HitKey::from_bytes([number; 16]),
-            queue: true,
-            moves,
-            ..open()
-        })
+        Message::Open(open().with(|open| {
+            open.hit = HitKey::from_bytes([number; 16]);
+            open.search.queue = true;
+            open.search.moves = moves;
+        }))
     };
     let now = bench.now;
     for (number, moves) in [(1, false), (2, true), (3, false)] {
@@ -114,11 +120,10 @@ fn a_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
 fn a_client_that_waits_on_a_host_without_workers_learns_which_host_has_some() {
     let mut bench = Bench::new();
     bench.advance(INTERVAL * 4);
-    let request = Open {
-        queue: true,
-        moves: true,
-        ..open()
-    };
+    let request = open().with(|open| {
+        open.search.queue = true;
+        open.search.moves = true;
+    });
     let now = bench.now;
     receive(&mut bench.machines[0], now, peer("client"), Message::Open(request));
     add_worker(&mut bench.machines[1], now, 1);
@@ -146,7 +151,12 @@ fn a_client_that_wants_the_earlier_host_of_this_address_is_refused() {
     add_worker(machine, now, 1);
     let mut refusal = |wanted_host: &str| {
         let wanted_host = wanted_host.to_owned();
-        let out = receive(machine, now, client, Message::Open(Open { wanted_host, ..open() }));
+        let out = receive(
+            machine,
+            now,
+            client,
+            Message::Open(open().with(|open| open.search.wanted_host = wanted_host)),
+        );
         out.iter().find_map(|action| match action {
             Action::Send(to, Message::Placement(placement)) if *to == client => placement.refusal,
             _ => None,

@@ -3,7 +3,6 @@
 use std::assert_matches;
 
 use super::*;
-use crate::protocol::message::Open;
 
 /// Three hosts, whose layouts name these clusters. A host with an empty name sends none.
 fn bench_of(clusters: [&str; 3]) -> Bench {
@@ -34,10 +33,7 @@ fn a_client_of_another_cluster_is_told_the_name_first_and_then_served() {
     for (cluster, is_told) in [("test", true), ("live", false), ("", false)] {
         let mut bench = bench_of(["live"; 3]);
         add_worker(&mut bench.machines[0], bench.now, 1);
-        let open = Message::Open(Open {
-            cluster: cluster.to_owned(),
-            ..clients::open()
-        });
+        let open = Message::Open(clients::open().with(|open| open.search.cluster = cluster.to_owned()));
         let actions = receive(&mut bench.machines[0], bench.now, peer("client").public(), open);
         let is_name = |action: &Action| matches!(action, Action::Send(_, Message::Greet(own)) if own.cluster == "live");
         assert_eq!(actions.iter().any(is_name), is_told, "{actions:?}");

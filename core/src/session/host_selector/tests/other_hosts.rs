@@ -104,7 +104,7 @@ fn without_wait_a_client_asks_all_hosts_again_and_again() {
 fn a_refused_client_sends_its_request_to_an_idle_host() {
     let mut bench = bench();
     let first = open(&mut bench);
-    assert!(!first.queue && bench.hit.host().is_none());
+    assert!(!first.search.queue && bench.hit.host().is_none());
     assert_eq!((first.attempt, first.packet.body.len()), (Attempt(1), 4));
     // A refusal of an unknown attempt does not count.
     bench.receive(refused(7, RefusalReason::Busy, &[("beta", 1)]));
@@ -113,7 +113,7 @@ fn a_refused_client_sends_its_request_to_an_idle_host() {
     bench.receive(refused(1, RefusalReason::Busy, &[("beta", 1)]));
     assert_eq!(bench.hit.host(), Some("beta"));
     let second = open(&mut bench);
-    assert!(!second.queue && !second.resume);
+    assert!(!second.search.queue && !second.resume);
     assert_eq!(
         (second.attempt, second.age_ms, second.dir),
         (Attempt(2), 0, DirId::default())
@@ -150,7 +150,7 @@ fn if_all_hosts_are_full_a_client_queues_at_its_own() {
     bench.receive(refused(2, RefusalReason::Busy, &[]));
     assert_eq!(bench.hit.host(), None);
     let queued = open(&mut bench);
-    assert!(queued.queue);
+    assert!(queued.search.queue);
     assert_eq!(queued.attempt, Attempt(3));
     bench.pass(INTERVAL * 6);
     assert_eq!(
@@ -268,7 +268,7 @@ fn a_queued_client_moves_to_a_host_with_an_idle_slot() {
     let mut bench = bench();
     bench.receive(refused(1, RefusalReason::Busy, &[]));
     let unread = open(&mut bench);
-    assert!(unread.queue && unread.moves);
+    assert!(unread.search.queue && unread.search.moves);
     bench.receive(Message::Placement(Placement {
         hit: key(),
         attempt: unread.attempt,
@@ -281,7 +281,7 @@ fn a_queued_client_moves_to_a_host_with_an_idle_slot() {
     bench.receive(refused(unread.attempt.0, RefusalReason::Busy, &[("gamma", 1)]));
     assert_eq!(bench.hit.host(), Some("gamma"));
     let next = open(&mut bench);
-    assert!(!next.queue);
+    assert!(!next.search.queue);
     assert_eq!(
         body_after_opened(&mut bench).len(),
         4,
@@ -326,7 +326,7 @@ fn a_host_that_forbids_the_pool_is_not_asked_again() {
     assert_eq!(bench.hit.host(), Some("beta"));
     bench.receive(refused(2, RefusalReason::Forbidden, &[("alpha", 1)]));
     assert_eq!(bench.hit.host(), None, "the client's own host may have a slot by now");
-    assert!(open(&mut bench).queue);
+    assert!(open(&mut bench).search.queue);
     assert!(bench.hit.wait_reason().is_some());
 }
 
@@ -347,7 +347,7 @@ fn a_waiting_client_asks_a_host_that_is_listed_later() {
     bench.hit.on_unreachable(bench.now, &mut bench.out);
     assert_eq!(bench.hit.host(), Some("beta"));
     let asked = open(&mut bench);
-    assert_eq!((asked.wanted_host.as_str(), asked.queue), ("beta", false));
+    assert_eq!((asked.search.wanted_host.as_str(), asked.search.queue), ("beta", false));
 }
 
 /// All hosts are overloaded. The caller leaves one, and returns before that host has read the farewell.

@@ -211,8 +211,8 @@ fn a_session_asks_only_the_host_of_its_key_for_another_slot() {
     }));
     let again = open(&mut bench);
     assert_eq!(bench.hit.host(), Some("beta"));
-    assert!(again.queue && !again.moves, "it waits there");
-    assert!(!again.is_pinned, "a drained host would serve it");
+    assert!(again.search.queue && !again.search.moves, "it waits there");
+    assert!(!again.search.is_pinned, "a drained host would serve it");
     queue(&mut bench, 0);
     bench.pass(WAIT + INTERVAL * 2);
     assert!(last_words(&bench).starts_with("no worker serves pool default on beta;"));
