@@ -471,7 +471,9 @@ fn a_full_pool_serves_the_callers_of_both_releases(old: &str) {
                 let socket = host.room().join("socket");
                 for socket in std::iter::repeat_n(socket, CALLERS) {
                     scope.spawn(move || {
-                        (0..HITS).for_each(|_| assert_eq!(text(Client::connect(&socket).ask(b"x")), "x"))
+                        for _ in 0..HITS {
+                            assert_eq!(text(Client::connect(&socket).ask(b"x")), "x");
+                        }
                     });
                 }
                 alpha.wait_for("the waiting callers", |pong| {
@@ -701,7 +703,7 @@ fn an_old_worker_holds_the_crash_of_the_new_header(old: &str) {
 /// These servers are built with their own release's header, so they speak that release's frames.
 fn servers_of_the_previous_release_serve(sources: &Path) {
     let path = |name: &str| format!("{}/{name}", sources.display());
-    let zones = compile("cc", &path("examples/c/zones.c"), &[]);
+    let zones = compile("cc", &path("examples/c/zones.c"), &["-I", &path("libraries/c")]);
     let mut host = Host::new();
     host.start_worker(&["--pool", "c", "--server", "--", &zones]);
     host.start_worker(&[

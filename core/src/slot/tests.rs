@@ -982,3 +982,14 @@ fn a_private_slot_ends_the_hits_of_other_hosts_and_guests_before_they_begin() {
         assert_eq!(bench.slot.serving().is_some(), is_served);
     }
 }
+
+/// Needed by: 0.18.0, which also rejects an OPENED with null in these fields.
+#[test]
+fn opened_confirms_late_bytes_and_fails_fast() {
+    for fails_fast in [false, true] {
+        let mut bench = Bench::registered();
+        bench.receive(Message::Open(lease(1).with(|open| open.terms.fails_fast = fails_fast)));
+        let opened = bench.slot.hit().expect("a Hit").as_opened();
+        assert_eq!((opened.takes_late, opened.fails_fast), (Some(true), Some(fails_fast)));
+    }
+}

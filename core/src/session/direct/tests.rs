@@ -126,6 +126,8 @@ fn a_single_short_request_makes_no_direct_connection() {
 #[test]
 fn after_a_lost_direct_connection_the_hit_resumes_through_the_broker() {
     let mut bench = direct_client();
+    // The first request went through the broker, and later bytes wait until it has arrived.
+    bench.receive(Message::Working(working(&bench)));
     bench.write();
     bench.hit.flush(bench.now, &mut bench.out);
     assert_eq!(sent(&mut bench), ["DATA DIRECT"]);
