@@ -844,7 +844,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__listen)
-            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --follow-layout --no-follow-layout --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --tls-cert --tls-key --tls-clients --insecure --idle --limit --max-waiting --server-speaks-first --follow-layout --no-follow-layout --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -898,18 +898,6 @@ _zhit() {
                     COMPREPLY=()
                     return 0
                     ;;
-                --idle)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --limit)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --max-waiting)
-                    COMPREPLY=()
-                    return 0
-                    ;;
                 --tls-cert)
                     COMPREPLY=()
                     return 0
@@ -919,6 +907,18 @@ _zhit() {
                     return 0
                     ;;
                 --tls-clients)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --idle)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --limit)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --max-waiting)
                     COMPREPLY=()
                     return 0
                     ;;
@@ -1118,7 +1118,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --follow-layout --no-follow-layout --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --reuse --reuse-without-marks --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --no-live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --tls-cert --tls-key --tls-clients --insecure --idle --limit --max-waiting --server-speaks-first --follow-layout --no-follow-layout --warm --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --reuse --reuse-without-marks --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --full-trial --plain-output --output-in-errors --live-stacks --no-live-stacks --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1184,18 +1184,6 @@ _zhit() {
                     COMPREPLY=()
                     return 0
                     ;;
-                --idle)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --limit)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --max-waiting)
-                    COMPREPLY=()
-                    return 0
-                    ;;
                 --tls-cert)
                     COMPREPLY=()
                     return 0
@@ -1205,6 +1193,18 @@ _zhit() {
                     return 0
                     ;;
                 --tls-clients)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --idle)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --limit)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --max-waiting)
                     COMPREPLY=()
                     return 0
                     ;;

@@ -314,12 +314,12 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slo
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The certificate\'s private key' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates, and any revocation lists' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
@@ -351,10 +351,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How lon
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l follow-layout -d 'On a guest\'s machine: also reread the key when the layout changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-follow-layout -d 'Ignore changes to the layout file until a reload or SIGHUP'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-fail-on-stderr -d 'Let a request succeed even if the program writes to stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reuse -d 'Keep the program, and its state, for later Hits'
@@ -389,20 +389,20 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l ttl -d 'Free the sl
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The certificate\'s private key' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs client certificates, and any revocation lists' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a guest\'s machine: also reread the key when the layout changes'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l no-follow-layout -d 'Ignore changes to the layout file until a reload or SIGHUP'
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Listen on TCP without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

@@ -76,7 +76,7 @@ pub enum Command {
     /// `zhit client`, and the settings for the worker of `--local`.
     Client(Box<ClientOptions>, Box<Settings>),
     /// `zhit listen`.
-    Listen(ListenOptions),
+    Listen(Box<ListenOptions>),
     /// `zhit broadcast`.
     Broadcast(BroadcastOptions),
     /// `zhit ping`, `top` and `metrics`.

@@ -95,7 +95,7 @@ pub fn run(
     let of_worker = Arc::clone(&foreground);
     let read: Option<listener::ReadOptions> = if !is_private {
         Some(Box::new(move || Ok(reread()?.listen)))
-    } else if listen.tls.is_some() {
+    } else if listen.settings.has_tls() {
         // Guests are all that the layout can change in this listener.
         let at_start = listen.clone();
         Some(Box::new(move || Ok(at_start.with_guests_of(reread()?.listen))))

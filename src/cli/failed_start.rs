@@ -16,7 +16,7 @@ pub fn callers_of(command: &Command) -> Option<Callers> {
         Command::Listen(options) => options,
         _ => return None,
     };
-    let is_plain = options.framing == SocketFraming::Zhit && options.tls.is_none();
+    let is_plain = options.framing == SocketFraming::Zhit && !options.settings.has_tls();
     Some(if is_plain { Callers::Framed } else { Callers::Foreign })
 }
 

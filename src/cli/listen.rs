@@ -7,7 +7,7 @@ use zhit_core::protocol::{SocketFraming, Timing};
 
 use super::flags::{ListenerArgs, TimingArgs};
 use super::{texts, values};
-use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, ServerAddress};
+use crate::layout::{AnyFraming, Kind as _, Layout, Name, PlaceInCluster, ServerAddress};
 use crate::listener::ListenOptions;
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub(super) fn options(
     layout: &Layout,
 ) -> Result<ListenOptions, String> {
     let mut keys = ListenerArgs::keys(args.address, args.pool.as_deref(), &place, layout);
-    keys.framing = args.framing.or(keys.framing);
+    keys.framing = args.framing.map(AnyFraming::Socket).or(keys.framing);
     Ok(ListenOptions {
         command: args.cmd,
         ..args.listener.options(place, args.pool, keys, timing, layout)?

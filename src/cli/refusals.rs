@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::find::find_key;
 use crate::layout::{self, InvalidValue, Layout, Listen, PlaceInCluster};
-use crate::listener::{TlsFiles, check_tls_files};
+use crate::listener::check_tls_files;
 use crate::runtime::RuntimePath;
 use crate::sandbox::{OwnFiles, check_exposure};
 use crate::sockets::is_group;
@@ -31,7 +31,7 @@ pub(super) fn on_this_host(layout: &Layout, place: &PlaceInCluster, key: Option<
         if let Some(Err(why)) = pool
             .listen
             .clone()
-            .map(|listen| check_listener(listen.below(directory)))
+            .map(|listen| check_listener(&listen.below(directory)))
         {
             refusals.push(format!("the listener of pool {name} cannot start on {host}: {why}"));
         }
@@ -75,16 +75,9 @@ pub(super) fn missing_paths(layout: &Layout, host: &str) -> Vec<InvalidValue> {
     found
 }
 
-fn check_listener(listen: Listen) -> Result<(), String> {
-    if let Some(group) = listen.group.filter(|group| !is_group(group)) {
+fn check_listener(listen: &Listen) -> Result<(), String> {
+    if let Some(group) = listen.group.as_ref().filter(|group| !is_group(group)) {
         return Err(format!("there is no group {group}; create it, or correct its name"));
     }
-    let Some([certificate, key, clients]) = listen.tls else {
-        return Ok(());
-    };
-    check_tls_files(&TlsFiles {
-        certificate,
-        key,
-        clients,
-    })
+    listen.tls().map_or(Ok(()), |files| check_tls_files(&files))
 }

@@ -215,7 +215,7 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
     let reread = || match parse_again()? {
-        Command::Listen(options) => Ok(options),
+        Command::Listen(options) => Ok(*options),
         _ => Err("the command line does not start a listener".to_owned()),
     };
     let command = crate::listener::listen(options, Box::new(reread), &dir, &context, stop)?;

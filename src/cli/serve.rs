@@ -145,7 +145,7 @@ pub(super) fn options(
         worker::warn_if_unreachable(&place, layout);
     }
     let mut listen_keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
-    listen_keys.framing = Some(framing);
+    listen_keys.framing = Some(AnyFraming::Socket(framing));
     let pool = args.pool.or_else(|| listen_keys.address.as_ref().map(private_pool));
     // Scripts run long jobs in named pools, and in private ones that have only the implicit deadline.
     let timeout_default = if is_private { args.listener.timeout() } else { None };

@@ -7,8 +7,8 @@ use zhit_core::protocol::SocketFraming;
 
 use super::restart::{Facts, differences, list};
 use super::{
-    Change, ClientDefaults, Difference, FixedSettings, Guest, Handler, Host, Layout, Listen, Pool, Settings,
-    WorkerStart,
+    AnyFraming, Change, ClientDefaults, Difference, FixedSettings, Guest, Handler, Host, Layout, Listen, Pool,
+    Settings, WorkerStart,
 };
 
 /// Describes what changes if a cluster switches from the layout `now` to `next`, one line per change.
@@ -78,7 +78,7 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
         lines.push("the heartbeat timing has changed: restart brokers and workers".to_owned());
     }
     let defaults = |layout: &Layout| listener_keys(None, &layout.client);
-    if !defaults(now).differences(&defaults(next)).is_empty() {
+    if !defaults(now).differences(&defaults(next), Change::Restart).is_empty() {
         lines
             .push("the client defaults have changed: restart each zhit serve or zhit listen that uses them".to_owned());
     } else if now.client != next.client {
@@ -189,18 +189,13 @@ fn listener_restarts(
     let client = if now.listen.is_some() { client } else { next_client };
     let before = listener_keys(now.listen.as_ref(), client);
     let after = listener_keys(next.listen.as_ref(), next_client);
-    let of_both = before.differences(&after);
-    let mut of_serve = serve_keys(before, now).differences(&serve_keys(after, next));
+    let reloaded = before.differences(&after, Change::Reload);
+    let of_both = before.differences(&after, Change::Restart);
+    let mut of_serve = serve_keys(before, now).differences(&serve_keys(after, next), Change::Restart);
     of_serve.retain(|one| of_both.iter().all(|other| other.name != one.name));
 
     let mut lines = Vec::new();
-    let limit = |pool: &Pool| {
-        vec![(
-            "max_waiting",
-            list(pool.listen.as_ref().and_then(|keys| keys.max_waiting)),
-        )]
-    };
-    if let Some(text) = describe(&differences(limit(now), limit(next))) {
+    if let Some(text) = describe(&reloaded) {
         lines.push(format!("listen of pool {name}: {text}: run zhit reload"));
     }
     if let Some(text) = describe(&of_both) {
@@ -234,7 +229,7 @@ fn serve_keys(keys: Listen, pool: &Pool) -> Listen {
         _ => SocketFraming::Zhit,
     };
     Listen {
-        framing: Some(framing),
+        framing: Some(AnyFraming::Socket(framing)),
         wait: keys.wait.or(Some(Listen::SERVE_WAIT)),
         timeout: keys.timeout.or(pool.timeout).or(Some(Listen::SERVE_TIMEOUT)),
         ..keys

@@ -73,6 +73,24 @@ const FIXED_FOR_SERVERS: [&str; 9] = [
     "plain_output",
 ];
 
+/// The settings that it covers for a pool with `listen`. Do not add to this list either.
+const FIXED_FOR_LISTENERS: [&str; 14] = [
+    "address",
+    "mode",
+    "group",
+    "tls_cert",
+    "tls_key",
+    "tls_clients",
+    "insecure",
+    "framing",
+    "server_speaks_first",
+    "wait",
+    "timeout",
+    "ttl",
+    "idle",
+    "limit",
+];
+
 impl Layout {
     /// A hash of the layout's meaning. Every release that accepts a layout computes the same hash for it.
     pub fn digest(&self) -> LayoutDigest {
@@ -122,8 +140,17 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
             lines.push(format!("\n{name}.{}: {value}", setting.name));
         }
     }
-    if let Some(max) = pool.listen.as_ref().and_then(|listen| listen.max_waiting) {
-        lines.push(format!("\n{name}.listen.max_waiting: {max}"));
+    let listener = pool.listen.as_ref().map_or_default(Listen::to_settings);
+    for setting in listener
+        .given()
+        .filter(|setting| !FIXED_FOR_LISTENERS.contains(&setting.name))
+    {
+        let value = setting.exact_value(&listener);
+        lines.push(format!(
+            "\n{name}.listen.{}: {}",
+            setting.name,
+            value.trim_matches(['[', ']'])
+        ));
     }
     // The order of the declarations must not matter.
     lines.sort();
@@ -319,9 +346,9 @@ fn listen(listen: &Listen) -> String {
         optional(listen.address.as_ref(), server_address),
         listen.mode,
         listen.group,
-        listen.tls,
+        listen.tls().map(|files| [files.certificate, files.key, files.clients]),
         listen.insecure,
-        optional(listen.framing, |framing| socket_framing(framing).to_owned()),
+        optional(listen.framing, |_| socket_framing(listen.socket_framing()).to_owned()),
         listen.server_speaks_first,
         listen.wait,
         listen.timeout,

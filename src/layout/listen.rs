@@ -1,46 +1,29 @@
-//! A pool's `listen` key: the socket and the time limits of its listener.
+//! The rules for the settings of a listener, which `settings/listener.rs` declares, and the reader of a pool's `listen`
+//! key.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess};
 use zhit_core::protocol::SocketFraming;
 use zhit_core::text::quoted;
 
-use super::kind::{Kind, optional};
-use super::{AnyFraming, AtLeastOne, Name, OneOf, Period, ServerAddress, Span, SpanOrZero};
+use super::kind::Kind;
+use super::settings::{Key, KeyReader, SettingKeys, Source, key_names};
+use super::{AnyFraming, Listen, ServerAddress};
 
-/// Defaults for the flags of a pool's listener, which have the same names.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listen {
-    /// Path of the socket, or the address of a TCP port.
-    pub address: Option<ServerAddress>,
-    /// Permissions of the socket's file.
-    pub mode: Option<u32>,
-    /// Group of the socket's file.
-    pub group: Option<String>,
-    /// The certificate, its key, and the CA of the clients.
-    pub tls: Option<[PathBuf; 3]>,
-    /// Whether a TCP port may do without TLS.
-    pub insecure: bool,
-    /// The socket's protocol.
-    pub framing: Option<SocketFraming>,
-    /// Whether a client gets its slot before it sends a byte.
-    pub server_speaks_first: bool,
-    /// How long a caller waits for a slot.
-    pub wait: Option<Duration>,
-    /// Deadline of each request.
-    pub timeout: Option<Duration>,
-    /// How long a Hit outlives a silent listener.
-    pub ttl: Option<Duration>,
-    /// End a Hit after this long without a request.
-    pub idle: Option<Duration>,
-    /// The maximum number of concurrent Hits.
-    pub limit: Option<u32>,
-    /// The maximum number of callers that wait for a full pool. Unlike the other keys, a reload applies it.
-    pub max_waiting: Option<u32>,
+pub(super) static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| key_names(&[], Key::Listen));
+
+/// The files that a listener needs for TLS, in PEM form.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// The listener's certificate, followed by any intermediate certificates.
+    pub certificate: PathBuf,
+    /// The key of that certificate.
+    pub key: PathBuf,
+    /// The CA that signs the certificates of its clients.
+    pub clients: PathBuf,
 }
 
 impl Listen {
@@ -54,13 +37,37 @@ impl Listen {
     /// The default `--timeout` of `zhit serve`, for the same reason.
     pub const SERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
+    /// The socket's protocol.
+    pub fn socket_framing(&self) -> SocketFraming {
+        AnyFraming::of_socket(self.framing).unwrap_or_default()
+    }
+
+    /// Whether TCP clients connect with encryption.
+    pub const fn has_tls(&self) -> bool {
+        self.tls_cert.is_some()
+    }
+
+    /// The files for that encryption.
+    pub fn tls(&self) -> Option<TlsFiles> {
+        Some(TlsFiles {
+            certificate: self.tls_cert.clone()?,
+            key: self.tls_key.clone()?,
+            clients: self.tls_clients.clone()?,
+        })
+    }
+
     /// Resolves relative paths against this directory.
     #[must_use]
     pub fn below(mut self, dir: &Path) -> Self {
         if let Some(ServerAddress::Path(path)) = &mut self.address {
             *path = dir.join(&path);
         }
-        self.tls = self.tls.map(|files| files.map(|file| dir.join(file)));
+        for file in [&mut self.tls_cert, &mut self.tls_key, &mut self.tls_clients]
+            .into_iter()
+            .flatten()
+        {
+            *file = dir.join(&file);
+        }
         self
     }
 
@@ -71,7 +78,7 @@ impl Listen {
     /// Why a listener with these settings refuses to start.
     pub fn check_protection(&self) -> Result<(), String> {
         match &self.address {
-            Some(ServerAddress::Tcp(address)) if self.tls.is_none() && !self.insecure => Err(format!(
+            Some(ServerAddress::Tcp(address)) if !self.has_tls() && !self.insecure => Err(format!(
                 "cannot listen on {address}: without TLS, anyone who can connect could send requests, including every user of this \
                  machine; add --tls-cert, --tls-key and --tls-clients, or allow that with --insecure (insecure: true under listen)"
             )),
@@ -79,65 +86,79 @@ impl Listen {
         }
     }
 
-    /// Uses the framing of the pool's server as the socket's default.
-    pub(super) fn of_server(mut self, framing: Option<SocketFraming>) -> Result<Self, &'static str> {
-        self.framing = self.framing.or(framing);
-        if self.server_speaks_first && self.framing != Some(SocketFraming::Raw) {
-            return Err("\"server_speaks_first\" needs framing: raw: add it, or remove \"server_speaks_first\"");
+    /// Applies `flags` to these keys. The command line may also have replaced the layout's address and framing, so
+    /// keys that no longer fit those are dropped.
+    ///
+    /// # Errors
+    /// If a flag does not fit them.
+    pub fn with_flags(mut self, flags: &Self) -> Result<Self, String> {
+        let is_tcp = matches!(self.address, Some(ServerAddress::Tcp(_)));
+        if is_tcp {
+            (self.mode, self.group) = (None, None);
         }
-        Ok(self)
+        if !is_tcp || flags.has_tls() || flags.insecure {
+            (self.tls_cert, self.tls_key, self.tls_clients, self.insecure) = (None, None, None, false);
+        }
+        self.server_speaks_first &= self.socket_framing() == SocketFraming::Raw;
+        let mut merged = self.to_settings();
+        merged.apply(&flags.to_settings());
+        merged.listen.check_address(Source::Flags)?;
+        merged.listen.check_framing(Source::Flags)?;
+        Ok(merged.listen)
     }
 
-    /// Rejects keys that have no effect on this kind of address.
-    fn check(&self) -> Result<(), String> {
+    /// Uses the framing of the pool's server as the socket's default.
+    pub(super) fn of_server(mut self, framing: Option<SocketFraming>) -> Result<Self, &'static str> {
+        self.framing = self.framing.or(framing.map(AnyFraming::Socket));
+        self.check_framing(Source::Layout).map(|()| self)
+    }
+
+    fn check_framing(&self, source: Source) -> Result<(), &'static str> {
+        if !self.server_speaks_first || self.socket_framing() == SocketFraming::Raw {
+            return Ok(());
+        }
+        Err(match source {
+            Source::Flags => "--server-speaks-first needs --framing raw",
+            Source::Layout => "\"server_speaks_first\" needs framing: raw: add it, or remove \"server_speaks_first\"",
+        })
+    }
+
+    /// Rejects settings that have no effect on this kind of address.
+    fn check_address(&self, source: Source) -> Result<(), String> {
         match &self.address {
-            _ if self.tls.is_some() && self.insecure => {
-                Err("\"insecure\" means no TLS: remove it, or the three TLS keys".to_owned())
+            Some(address @ ServerAddress::Path(_)) if self.has_tls() || self.insecure => {
+                let fix = match source {
+                    Source::Flags => "; for TCP, write HOST:PORT",
+                    Source::Layout => ": write HOST:PORT, or remove the TLS keys and \"insecure\"",
+                };
+                Err(format!(
+                    "{address} is the path of a Unix socket, which needs no TLS{fix}"
+                ))
             }
-            Some(address @ ServerAddress::Path(_)) if self.tls.is_some() || self.insecure => Err(format!(
-                "{address} is the path of a Unix socket, which needs no TLS: write HOST:PORT, or remove the TLS keys and \"insecure\""
-            )),
-            Some(address @ ServerAddress::Tcp(_)) if self.mode.is_some() || self.group.is_some() => Err(format!(
-                "\"mode\" and \"group\" are for Unix sockets, and {address} is a TCP port: remove them"
-            )),
+            Some(address @ ServerAddress::Tcp(_)) if self.mode.is_some() || self.group.is_some() => {
+                let (names, fix) = match source {
+                    Source::Flags => ("--mode and --group", ""),
+                    Source::Layout => ("\"mode\" and \"group\"", ": remove them"),
+                };
+                Err(format!(
+                    "{names} are for Unix sockets, and {address} is a TCP port{fix}"
+                ))
+            }
             _ => Ok(()),
         }
     }
-}
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Keys {
-    #[serde(default, deserialize_with = "optional::<ListenAddress, _>")]
-    address: Option<ServerAddress>,
-    #[serde(default, deserialize_with = "optional::<Mode, _>")]
-    mode: Option<u32>,
-    #[serde(default, deserialize_with = "optional::<Name, _>")]
-    group: Option<String>,
-    #[serde(default, deserialize_with = "optional::<PathBuf, _>")]
-    tls_cert: Option<PathBuf>,
-    #[serde(default, deserialize_with = "optional::<PathBuf, _>")]
-    tls_key: Option<PathBuf>,
-    #[serde(default, deserialize_with = "optional::<PathBuf, _>")]
-    tls_clients: Option<PathBuf>,
-    #[serde(default, deserialize_with = "optional::<bool, _>")]
-    insecure: Option<bool>,
-    #[serde(default, deserialize_with = "optional::<OneOf<AnyFraming>, _>")]
-    framing: Option<AnyFraming>,
-    #[serde(default, deserialize_with = "optional::<bool, _>")]
-    server_speaks_first: Option<bool>,
-    #[serde(default, deserialize_with = "optional::<SpanOrZero, _>")]
-    wait: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<Span, _>")]
-    timeout: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<Period, _>")]
-    ttl: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<Span, _>")]
-    idle: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<AtLeastOne, _>")]
-    limit: Option<u32>,
-    #[serde(default, deserialize_with = "optional::<AtLeastOne, _>")]
-    max_waiting: Option<u32>,
+    /// Checks the keys under `listen`. For flags, clap enforces the rules that precede the one for the address.
+    fn check_keys(&self) -> Result<(), String> {
+        if self.tls().is_none() && (self.has_tls() || self.tls_key.is_some() || self.tls_clients.is_some()) {
+            return Err("TLS needs three keys: write tls_cert, tls_key and tls_clients".to_owned());
+        }
+        AnyFraming::of_socket(self.framing)?;
+        if self.has_tls() && self.insecure {
+            return Err("\"insecure\" means no TLS: remove it, or the three TLS keys".to_owned());
+        }
+        self.check_address(Source::Layout)
+    }
 }
 
 impl Kind for Listen {
@@ -152,34 +173,14 @@ impl Kind for Listen {
         })
     }
 
-    fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
-        let keys = Keys::deserialize(MapAccessDeserializer::new(keys))?;
-        let tls = match [keys.tls_cert, keys.tls_key, keys.tls_clients] {
-            [Some(certificate), Some(key), Some(clients)] => Some([certificate, key, clients]),
-            [None, None, None] => None,
-            _ => {
-                return Err(A::Error::custom(
-                    "TLS needs three keys: write tls_cert, tls_key and tls_clients",
-                ));
-            }
-        };
-        let framing = keys.framing.map(|framing| AnyFraming::of_socket(Some(framing)));
-        let listen = Self {
-            address: keys.address,
-            mode: keys.mode,
-            group: keys.group,
-            tls,
-            insecure: keys.insecure.unwrap_or_default(),
-            framing: framing.transpose().map_err(A::Error::custom)?,
-            server_speaks_first: keys.server_speaks_first.unwrap_or_default(),
-            wait: keys.wait,
-            timeout: keys.timeout,
-            ttl: keys.ttl,
-            idle: keys.idle,
-            limit: keys.limit,
-            max_waiting: keys.max_waiting,
-        };
-        listen.check().map(|()| listen).map_err(A::Error::custom)
+    fn of_keys<'de, A: MapAccess<'de>>(mut map: A) -> Result<Self, A::Error> {
+        let mut keys = SettingKeys::default();
+        let mut reader = KeyReader::new(&KEYS);
+        while let Some(name) = reader.next(&mut map)? {
+            keys.read(name, &mut map)?;
+        }
+        let listen = keys.values.listen;
+        listen.check_keys().map(|()| listen).map_err(A::Error::custom)
     }
 }
 

@@ -5,14 +5,11 @@
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use humantime::format_duration;
-use zhit_core::protocol::limits::TTL;
-use zhit_core::protocol::{SocketFraming, Timing};
+use zhit_core::protocol::Timing;
 
-use super::{FixedSettings, Listen};
+use super::FixedSettings;
 use crate::net::{Address, Remote};
 
 /// A key that has changed, with both values formatted for display.
@@ -66,39 +63,6 @@ impl WorkerStart<'_> {
             ("patience", format_duration(self.timing.patience).to_string()),
         ]
     }
-}
-
-impl Listen {
-    /// The keys that differ in `next`, and that a listener keeps until it restarts.
-    pub fn differences(&self, next: &Self) -> Vec<Difference> {
-        differences(listener_facts(self), listener_facts(next))
-    }
-}
-
-fn listener_facts(listen: &Listen) -> Facts {
-    let time = |time: Option<Duration>| list(time.map(format_duration));
-    let tls = |index: usize| path(listen.tls.as_ref().map(|files| &files[index]));
-    let is_raw = listen.framing == Some(SocketFraming::Raw);
-    vec![
-        ("address", list(&listen.address)),
-        ("mode", format!("{:03o}", listen.mode.unwrap_or(Listen::MODE))),
-        ("group", list(&listen.group)),
-        ("tls_cert", tls(0)),
-        ("tls_key", tls(1)),
-        ("tls_clients", tls(2)),
-        ("insecure", listen.insecure.to_string()),
-        ("framing", if is_raw { "raw" } else { "zhit" }.to_owned()),
-        ("server_speaks_first", listen.server_speaks_first.to_string()),
-        ("wait", time(listen.wait)),
-        ("timeout", time(listen.timeout)),
-        ("ttl", time(listen.ttl.or(Some(TTL)))),
-        ("idle", time(listen.idle)),
-        ("limit", list(listen.limit)),
-    ]
-}
-
-fn path(path: Option<&PathBuf>) -> String {
-    list(&path.map(|path| path.display()))
 }
 
 /// Compares two lists of the same keys.

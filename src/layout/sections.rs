@@ -11,7 +11,7 @@ pub(super) fn place_of(key: &str, known: &[&str]) -> Option<String> {
         ("", keys_of::<Layout>()),
         ("pools.NAME", &pools::KEYS),
         ("pools.NAME.handler", &handler::KEYS),
-        ("pools.NAME.listen", keys_of::<listen::Keys>()),
+        ("pools.NAME.listen", &listen::KEYS),
         ("pools.NAME.limits", keys_of::<pools::Limits>()),
         ("hosts.NAME", keys_of::<entries::HostKeys>()),
         ("access.NAME", keys_of::<entries::GuestKeys>()),

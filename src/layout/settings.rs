@@ -1,4 +1,4 @@
-//! The settings of a pool, which flags and layout keys share.
+//! The settings of a pool and its listener, which flags and layout keys share.
 //!
 //! Each setting is a field and a [`Setting`] in one of the files below. The flag, the key, merging, the advice of
 //! `zhit check`, reloads and the digest all follow from that declaration.
@@ -6,6 +6,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `program`, `worker`, `server`, `records`, `sandbox` | the settings, and the rules for combining them |
+//! | `listener` | the settings of a listener |
 //! | `declaration` | what a declaration can say |
 //! | `field` | reads, copies and describes a value of any type |
 //! | `fixed` | the settings that a worker keeps until it restarts |
@@ -15,6 +16,7 @@ mod declaration;
 mod field;
 mod fixed;
 mod keys;
+mod listener;
 mod program;
 mod records;
 mod sandbox;
@@ -27,6 +29,7 @@ pub use declaration::{Change, Key, Listing, Role, Setting};
 pub use field::{Shape, Syntax};
 pub use fixed::{FixedSettings, OnBroadcast};
 pub(super) use keys::{KeyReader, SettingKeys, key_names};
+pub use listener::Listen;
 pub use program::ProgramSettings;
 pub use records::{RecordSettings, RecordedHits, Recording};
 pub use sandbox::Allowed;
@@ -34,8 +37,9 @@ pub use server::ServerSettings;
 pub use worker::WorkerSettings;
 
 /// All declarations, in the order of `--help`.
-static GROUPS: LazyLock<[Vec<Setting>; 5]> = LazyLock::new(|| {
+static GROUPS: LazyLock<[Vec<Setting>; 6]> = LazyLock::new(|| {
     [
+        listener::declarations(),
         program::declarations(),
         worker::declarations(),
         server::declarations(),
@@ -59,6 +63,8 @@ pub struct Settings {
     pub has_sandbox: bool,
     /// What that sandbox allows.
     pub allowed: Allowed,
+    /// For a listener. This is empty in the settings of a pool or a worker; see [`Pool::listen`](super::Pool::listen).
+    pub listen: Listen,
 }
 
 /// Where the user wrote a group of settings, which determines whether errors name flags or layout keys.

@@ -404,7 +404,7 @@ fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {
 fn each_setting_has_a_field_of_its_own() {
     for setting in Setting::all() {
         let mut settings = Settings::default();
-        let mut samples = ["true", "1", "1s", "2MB"].into_iter();
+        let mut samples = ["true", "1", "1s", "2MB", "raw"].into_iter();
         let is_read = samples.any(|sample| setting.read_flag(&mut settings, sample.as_ref()).is_ok());
         assert!(is_read, "no sample fits {}", setting.name);
         let given: Vec<&str> = settings.given().map(|setting| setting.name).collect();
@@ -412,6 +412,10 @@ fn each_setting_has_a_field_of_its_own() {
         // A handler keeps nothing else of its keys.
         if matches!(setting.key, Key::Server | Key::PoolOrServer) {
             assert_ne!(settings.server, ServerSettings::default(), "{}", setting.name);
+        }
+        // Nor does `listen`.
+        if setting.key == Key::Listen {
+            assert_ne!(settings.listen, Listen::default(), "{}", setting.name);
         }
     }
 }

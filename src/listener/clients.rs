@@ -51,7 +51,7 @@ impl<'a> Clients<'a> {
     pub(super) fn new(shared: Shared<'a>) -> Result<Self, Failure> {
         Ok(Self {
             table: Table::new()?,
-            wait_limit: WaitLimit::new(shared.options.max_waiting, shared.options.own_slots),
+            wait_limit: WaitLimit::new(shared.options.settings.max_waiting, shared.options.own_slots),
             is_worker_ready: None,
             shared,
             postponed: BTreeSet::new(),

@@ -1,7 +1,6 @@
 //! The options of a listener, as plain types.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use zhit_core::permissions::{Access, Principal};
@@ -10,17 +9,6 @@ use zhit_core::session::Config;
 
 use crate::layout::{Listen, PlaceInCluster, ServerAddress};
 use crate::net::OtherBrokers;
-
-/// The files that a listener needs for TLS, in PEM form.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsFiles {
-    /// The listener's certificate, followed by any intermediate certificates.
-    pub certificate: PathBuf,
-    /// The key of that certificate.
-    pub key: PathBuf,
-    /// The CA that signs the certificates of its clients.
-    pub clients: PathBuf,
-}
 
 /// How a listener relates to the cluster, which decides how it learns of a new layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,33 +49,21 @@ pub struct ListenOptions {
     pub hit: Config,
     /// Path of the socket, or the address of a TCP port.
     pub address: ServerAddress,
-    /// The certificates for TCP clients, or `None` if they connect without encryption.
-    pub tls: Option<TlsFiles>,
-    /// Whether a TCP port may do without TLS.
-    pub insecure: bool,
+    /// The flags, merged with the pool's keys. The values for Hits are final only in `hit`, and a reload can change
+    /// `max_waiting`, so only the start reads it here.
+    pub settings: Listen,
     /// The TCP clients and their permissions. `None` admits anyone with a valid certificate.
     pub guests: Option<Vec<Principal>>,
     /// The public keys that the layout lists under `hosts` and `access`.
     pub listed_keys: Access,
     /// The command to run while the socket exists, or empty for none.
     pub command: Vec<OsString>,
-    /// Permissions of the socket's file, as for chmod(1).
-    pub mode: u32,
-    /// Group of the socket's file.
-    pub group: Option<String>,
     /// Framing of the connections.
     pub framing: SocketFraming,
     /// The only pool that clients can use, or `None` to let them choose.
     pub pool: Option<String>,
-    /// End a Hit after this long without a request.
-    pub idle: Option<Duration>,
     /// How long connected clients have to finish after SIGTERM.
     pub grace: Duration,
-    /// The maximum number of concurrent Hits.
-    pub limit: Option<u32>,
-    /// The maximum number of callers that wait for each pool, beyond one for each unleased slot. A reload can change
-    /// it, so only the start reads it here.
-    pub max_waiting: Option<u32>,
     /// The slots of the worker in this process, or 0. They count for `max_waiting` even while their server is down.
     pub own_slots: u32,
     /// The maximum number of clients to accept, which leaves file descriptors for a worker in this process. Others
@@ -112,21 +88,10 @@ impl ListenOptions {
     pub(super) fn keys(&self) -> Listen {
         Listen {
             address: Some(self.address.clone()),
-            mode: Some(self.mode),
-            group: self.group.clone(),
-            tls: self
-                .tls
-                .clone()
-                .map(|files| [files.certificate, files.key, files.clients]),
-            insecure: self.insecure,
-            framing: Some(self.framing),
-            server_speaks_first: self.hit.server_speaks_first,
             wait: self.hit.wait,
             timeout: self.hit.timeout,
             ttl: Some(self.hit.ttl),
-            idle: self.idle,
-            limit: self.limit,
-            max_waiting: self.max_waiting,
+            ..self.settings.clone()
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
     Handover {
         hit: opened.hit,
         framing: options.framing,
-        idle_max: options.idle,
+        idle_max: options.settings.idle,
         caller: CallerInfo {
             label: config.label.clone(),
             trace: config.trace,

@@ -33,7 +33,7 @@ impl ProxiedHit {
         options: &ListenOptions,
     ) -> Box<Self> {
         let has_skipped = early_cancel::skip(&connection, &mut read, options.framing);
-        let mut caller = Caller::new(now, connection, options.framing, options.idle).after_loan(read, true);
+        let mut caller = Caller::new(now, connection, options.framing, options.settings.idle).after_loan(read, true);
         caller.limit_uploads(driver.session.config.timeout);
         if has_skipped {
             caller.answer_skipped_request(&mut driver.session);

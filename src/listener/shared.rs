@@ -82,7 +82,7 @@ impl<'a> Shared<'a> {
 
     /// Whether another Hit would exceed `--limit`.
     pub(super) fn is_full(&self) -> bool {
-        let limit = self.options.limit;
+        let limit = self.options.settings.limit;
         limit.is_some_and(|most| self.hits.total() >= most as usize)
     }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use tracing::warn;
 
 use super::options::ListenOptions;
-use crate::layout::ServerAddress;
+use crate::layout::{Listen, ServerAddress};
 use crate::os::spawn::InheritedSocket;
 use crate::runtime::{RuntimePath, with_space};
 use crate::sockets::{Listening, own_address};
@@ -36,17 +36,19 @@ pub(super) fn open_socket(options: &ListenOptions, mut inherited: Vec<InheritedS
             check_address(Some(path), 0)?;
             // The socket often shares its volume with the runtime directory.
             let runtime = RuntimePath::from_env(&options.place.cluster, &options.place.dir)?;
-            let listen = || Listening::new(path, options.mode, options.group.as_deref(), mem::take(&mut inherited));
+            let mode = options.settings.mode.unwrap_or(Listen::MODE);
+            let group = options.settings.group.as_deref();
+            let listen = || Listening::new(path, mode, group, mem::take(&mut inherited));
             let socket = with_space(&runtime, listen)?;
-            if let Some(group) = &options.group
-                && options.mode & GROUP_MAY_CONNECT == 0
+            if let Some(group) = group
+                && mode & GROUP_MAY_CONNECT == 0
             {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
             }
             // systemd defaults to SocketMode=0666.
             if path
                 .metadata()
-                .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
+                .is_ok_and(|file| file.mode() & !mode & OTHERS_MAY_CONNECT != 0)
             {
                 return Err(format!(
                     "cannot use the inherited socket {}: it lets every user connect, and --mode does not change it; set \

@@ -19,7 +19,7 @@ use super::guest::{Guest, GuestList};
 use super::newcomer::{Admission, Newcomer};
 use super::shared::Shared;
 use super::*;
-use crate::layout::{PlaceInCluster, ServerAddress};
+use crate::layout::{Listen, PlaceInCluster, ServerAddress};
 use crate::net::{Interest, OtherBrokers, Poll, Received, Router, Sent};
 use crate::os::spawn::InheritedSocket;
 use crate::runtime;
@@ -58,18 +58,12 @@ fn options(path: PathBuf) -> ListenOptions {
             ..Config::default()
         },
         address: ServerAddress::Path(path),
-        tls: None,
-        insecure: false,
+        settings: Listen::default(),
         guests: None,
         listed_keys: zhit_core::permissions::Access::new(),
         command: Vec::new(),
-        mode: 0o600,
-        group: None,
         framing: SocketFraming::Zhit,
         pool: None,
-        idle: None,
-        limit: None,
-        max_waiting: None,
         following: Following::Layout,
         own_slots: 0,
         others: OtherBrokers::default(),
@@ -181,7 +175,10 @@ fn a_loopback_address_never_accepts_an_inherited_socket_that_listens_elsewhere()
         let port = SocketAddr::try_from(getsockname(&socket).unwrap()).unwrap().port();
         let options = ListenOptions {
             address: ServerAddress::Tcp(SocketAddr::from((named, port)).into()),
-            insecure: true,
+            settings: Listen {
+                insecure: true,
+                ..Listen::default()
+            },
             ..options(PathBuf::new())
         };
         let name = name.to_owned();
@@ -213,7 +210,10 @@ fn an_inherited_socket_that_every_user_can_open_needs_a_mode_that_allows_it() {
             socket: held.try_clone().unwrap().into(),
         };
         let options = ListenOptions {
-            mode,
+            settings: Listen {
+                mode: Some(mode),
+                ..Listen::default()
+            },
             ..options(path.clone())
         };
         open_socket(&options, vec![inherited])

@@ -16,7 +16,7 @@ pub(in crate::cli) trait HasSettings {
     const ROLE: Role;
 }
 
-/// The flags for the pool settings of the command `C`.
+/// The flags for the settings of the command `C`.
 #[derive(Debug)]
 pub(in crate::cli) struct SettingArgs<C> {
     pub(in crate::cli) values: Settings,
@@ -105,9 +105,7 @@ fn flag_of(setting: &'static Setting, role: Role) -> Arg {
     if let Some(id) = flag.conflicts_with {
         arg = arg.conflicts_with(id);
     }
-    if let Some(id) = flag.requires {
-        arg = arg.requires(id);
-    }
+    arg = arg.requires_all(flag.requires);
     arg = match flag.listing {
         // A client needs these flags only with `--local --handler`.
         Listing::Short if role != Role::Local => arg,

@@ -40,14 +40,14 @@ fn serve(line: &str) -> ServeOptions {
 
 fn listen(line: &str) -> ListenOptions {
     match read_with_layout(POOLS, &format!("listen {line}")).expect(line) {
-        Command::Listen(options) => options,
+        Command::Listen(options) => *options,
         other => panic!("{line}: {other:?}"),
     }
 }
 
 fn seconds(options: &ListenOptions) -> [Option<u64>; 4] {
     let hit = &options.hit;
-    [hit.wait, hit.timeout, Some(hit.ttl), options.idle].map(|time| time.map(|time| time.as_secs()))
+    [hit.wait, hit.timeout, Some(hit.ttl), options.settings.idle].map(|time| time.map(|time| time.as_secs()))
 }
 
 fn beside_layout(place: &PlaceInCluster, name: &str) -> PathBuf {
@@ -139,8 +139,12 @@ fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout()
         );
         assert_eq!(seconds(&options), [1, 2, 3, 4].map(Some));
         assert_eq!(
-            (options.mode, options.group.as_deref(), options.limit),
-            (0o660, Some("web"), Some(5))
+            (
+                options.settings.mode,
+                options.settings.group.as_deref(),
+                options.settings.limit
+            ),
+            (Some(0o660), Some("web"), Some(5))
         );
     }
     let worker = serve("--pool tls").worker;
@@ -153,7 +157,7 @@ fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout()
         OnBroadcast::Command("cat VERSION".as_ref())
     );
     let options = listen("--pool tls");
-    let tls = options.tls.expect("files");
+    let tls = options.settings.tls().expect("files");
     assert_eq!(
         (tls.key, tls.clients),
         (beside_layout(&options.place, "a.key"), "/ca.pem".into())
@@ -171,7 +175,10 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
         ..
     } = serve(&format!("--pool full {flags}"));
     assert_eq!(seconds(&options), [5, 6, 7, 8].map(Some));
-    assert_eq!((options.address, options.mode), (ServerAddress::Path(here("s")), 0o600));
+    assert_eq!(
+        (options.address, options.settings.mode),
+        (ServerAddress::Path(here("s")), Some(0o600))
+    );
     assert_eq!(
         (
             worker.fixed.settings.records().recording(),
@@ -183,9 +190,9 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
         worker.fixed.settings.on_broadcast(),
         OnBroadcast::Command("date".as_ref())
     );
-    assert_eq!(listen("--pool tls s").tls, None);
-    assert_eq!(listen("--pool tls --insecure").tls, None);
-    assert_eq!(listen("--pool full 127.0.0.1:7000").group, None);
+    assert_eq!(listen("--pool tls s").settings.tls(), None);
+    assert_eq!(listen("--pool tls --insecure").settings.tls(), None);
+    assert_eq!(listen("--pool full 127.0.0.1:7000").settings.group, None);
 }
 
 #[test]

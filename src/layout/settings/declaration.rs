@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 
 use super::Settings;
 use super::field::{Field, Shape, Syntax};
+use crate::layout::Difference;
 
 /// A command that can have a setting's flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub enum Role {
     Serve,
     /// `zhit client --local`.
     Local,
+    /// `zhit listen`, and the listener of `zhit serve`.
+    Listen,
 }
 
 /// Where a setting's key appears in a layout.
@@ -26,16 +29,18 @@ pub enum Key {
     Server,
     /// In both places; the handler's key wins. The field must be in `ServerSettings`.
     PoolOrServer,
+    /// Under the pool's `listen`. The field must be in `Listen`.
+    Listen,
     /// There is only a flag.
     Nowhere,
 }
 
-/// How a change to a key takes effect in a running worker.
+/// How a change to a key takes effect in a running worker or listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A reload applies it to new Hits.
     Reload,
-    /// The worker reads it only when it starts.
+    /// The process reads it only when it starts.
     Restart,
 }
 
@@ -78,7 +83,7 @@ impl Group {
                 help: "",
                 details: None,
                 conflicts_with: None,
-                requires: None,
+                requires: &[],
                 negation: None,
             },
         }
@@ -119,8 +124,8 @@ pub struct Flag {
     pub details: Option<&'static str>,
     /// The id of a flag that conflicts with this one.
     pub conflicts_with: Option<&'static str>,
-    /// The id of a flag that this one requires.
-    pub requires: Option<&'static str>,
+    /// The ids of the flags that this one requires.
+    pub requires: &'static [&'static str],
     /// The name and the help of the flag that turns this switch off.
     pub negation: Option<(&'static str, &'static str)>,
 }
@@ -157,8 +162,8 @@ impl Setting {
         self
     }
 
-    pub(super) fn requires(mut self, id: &'static str) -> Self {
-        self.flag.requires = Some(id);
+    pub(super) fn requires(mut self, ids: &'static [&'static str]) -> Self {
+        self.flag.requires = ids;
         self
     }
 
@@ -210,8 +215,16 @@ impl Setting {
         self.field.exact(settings)
     }
 
-    /// Formats its value for display.
-    pub(super) fn describe(&self, settings: &Settings) -> String {
+    /// Its two values, formatted for display.
+    pub(super) fn difference(&self, now: &Settings, next: &Settings) -> Difference {
+        Difference {
+            name: self.name,
+            now: self.describe(now),
+            next: self.describe(next),
+        }
+    }
+
+    fn describe(&self, settings: &Settings) -> String {
         let texts = self.field.describe(settings);
         if texts.is_empty() {
             return self.default.as_deref().unwrap_or("none").to_owned();

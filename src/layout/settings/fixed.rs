@@ -66,11 +66,7 @@ impl FixedSettings {
     pub(in crate::layout) fn differences(&self, next: &Self) -> Vec<Difference> {
         let all = GROUPS.iter().rev().flatten();
         all.filter(|setting| !setting.field.is_equal(&self.0, &next.0))
-            .map(|setting| Difference {
-                name: setting.name,
-                now: setting.describe(&self.0),
-                next: setting.describe(&next.0),
-            })
+            .map(|setting| setting.difference(&self.0, &next.0))
             .collect()
     }
 }

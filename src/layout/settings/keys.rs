@@ -1,4 +1,4 @@
-//! Reads settings from the keys of a pool or of its handler.
+//! Reads settings from the keys of a pool, its handler or its listener.
 //!
 //! Serde's `flatten` would lose the line and column of an error, so the owner of a mapping loops over its keys with a
 //! [`KeyReader`], and passes the settings among them to [`SettingKeys`].
@@ -13,7 +13,8 @@ use crate::layout::kind::visit_scalars;
 
 /// The names of a mapping's `own` keys, followed by those of the settings that are allowed in this `place`.
 pub(in crate::layout) fn key_names(own: &[&'static str], place: Key) -> Vec<&'static str> {
-    let settings = Setting::all().filter(|setting| setting.key == place || setting.key == Key::PoolOrServer);
+    let fits = |key| key == place || (key == Key::PoolOrServer && place != Key::Listen);
+    let settings = Setting::all().filter(|setting| fits(setting.key));
     let mut names = own.to_vec();
     names.extend(settings.map(|setting| setting.name));
     names

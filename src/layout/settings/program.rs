@@ -54,7 +54,7 @@ fn of_requests() -> Vec<Setting> {
             .setting("warm", Change::Reload, value::<Count<0, WARM_MAX>>("N", |all| &mut all.program.warm))
             .roles(&[Role::Worker, Role::Serve])
             .heading(None)
-            .requires("ends")
+            .requires(&["ends"])
             .help("With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start"),
         GROUP
             .setting("request_end", Change::Reload, value::<EndText>("TEXT", |all| &mut all.program.request_end))

@@ -78,13 +78,13 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("allow_list", Change::Restart, list::<PathBuf>("DIR", |all| &mut all.allowed.list))
             .key(Key::Nowhere)
             .listing(Listing::Hidden)
-            .requires("sandbox")
+            .requires(&["sandbox"])
             .help("For the keeper of a `zhit.Pool`: a directory that imports may list"),
         GROUP
             .setting("keeper_socket", Change::Restart, value::<PathBuf>("PATH", |all| &mut all.allowed.keeper))
             .key(Key::Nowhere)
             .listing(Listing::Hidden)
-            .requires("sandbox")
+            .requires(&["sandbox"])
             .help("For the same keeper: each server inherits a connection to this socket"),
     ]
 }

@@ -16,7 +16,7 @@ use zhit_core::text::decode;
 
 use super::any_certificate::AnyCertificate;
 use super::revocation_lists::RevocationLists;
-use crate::listener::options::TlsFiles;
+use crate::layout::TlsFiles;
 use crate::os::read_limited;
 
 /// The maximum size of a PEM file, in MiB. A bundle of all public CAs is under 1 MiB.
