@@ -133,7 +133,7 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
         let is_fixed_for_server = pool.handler.is_started_server() && FIXED_FOR_SERVERS.contains(&setting.name);
         // A pool with any other handler has this setting only if it is true.
         let is_in_marks = setting.name == "fail_on_stderr" && matches!(pool.handler, Handler::Coprocess { .. });
-        // In 0.17.0, false meant the same as a missing key.
+        // False hashes like a missing key, although the default is true: the digest of a layout must never change.
         let is_unhashed = setting.name == "live_stacks" && pool.settings.server.live_stacks == Some(false);
         if !is_fixed_for_server && !is_in_marks && !is_unhashed && !FIXED_FOR_POOLS.contains(&setting.name) {
             let value = setting.exact_value(&pool.settings);
@@ -265,7 +265,7 @@ const fn builtin(builtin: Builtin) -> &'static str {
     }
 }
 
-/// A missing `fail_on_stderr` counts as false, although it may mean true: in 0.17.0, both meant the same.
+/// A missing `fail_on_stderr` counts as false, although it may mean true: the digest of a layout must never change.
 fn ends(ends: &Ends, on_stderr: OnStderr) -> String {
     match ends {
         Ends::Framed(Framing::Lines) => "Lines".to_owned(),
