@@ -21,7 +21,7 @@ pub mod flood;
 mod group;
 pub mod heritage;
 pub mod kernel;
-#[expect(unsafe_code, reason = "serde_yaml does not expose its scanner")]
+#[expect(unsafe_code, reason = "serde_yaml does not expose its scanner and parser")]
 pub(crate) mod libyaml;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;

@@ -76,8 +76,8 @@ pub(super) fn rename_repeated(text: &str) -> Option<Renamed> {
             renamed.text.push_str(suffix);
             copied = token.bytes.end;
             renamed.suffixes.push(Suffix {
-                line: token.line,
-                column: token.column + token.bytes.len(),
+                line: token.position.line,
+                column: token.position.column + token.bytes.len(),
                 length: suffix.len(),
             });
         }

@@ -6,7 +6,6 @@ use zhit_core::text::choice::{is_one_typo_from, nearest};
 use zhit_core::text::{TextPosition, end_of, misleading, misleading_in_name, quoted, shortened};
 
 use super::anchors::{Suffix, original_column};
-use super::position::parse_position;
 use super::sections::place_of;
 use super::settings::{Key, Setting};
 
@@ -169,7 +168,11 @@ impl Source<'_> {
 /// Where the parser began scanning `part`, if that is where it failed.
 fn start_of(part: &str, error: &str) -> Option<TextPosition> {
     let (_, place) = error.split_once(&format!("while scanning {part} at line "))?;
-    parse_position(place)
+    let (line, column) = place.split_once(" column ")?;
+    Some(TextPosition {
+        line: line.parse().ok()?,
+        column: column.parse().ok()?,
+    })
 }
 
 /// Describes a YAML syntax error that the parser found in this line.

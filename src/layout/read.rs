@@ -1,14 +1,15 @@
 //! Reads layouts from text.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::iter::Enumerate;
 
 use serde::Deserialize as _;
 
 use super::check::{InvalidValue, check};
 use super::error::Source;
 use super::extensions::Document;
-use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, position, weight};
+use super::position::Positions;
+use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, weight};
 
 /// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a
 /// second.
@@ -94,59 +95,23 @@ fn parse_documents(
     if text.contains('*') {
         weight::check(source)?;
     }
-    let mut second_pass = SecondPass::new(source);
+    let positions = LazyCell::new(|| Positions::new(text));
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {
         // An empty document, such as after a `---` at the end of the file, is not a layout.
         let layout = Option::<Document>::deserialize(document).map_err(|error| source.yaml_error(&error))?;
         let Some(Document(mut layout)) = layout else { continue };
-        let warnings = match check(&layout).and_then(|()| check_more(&layout)) {
-            Ok(warnings) => warnings,
-            Err(error) => return Err(second_pass.describe(number, &[error]).concat()),
-        };
+        let describe = |(keys, cause): InvalidValue| source.error(positions.of(number, &keys), &cause);
+        let warnings = check(&layout).and_then(|()| check_more(&layout)).map_err(describe)?;
         let cluster = layout.cluster.clone();
         if layouts.contains_key(&cluster) {
             let cause = format!("there are two layouts of the cluster {cluster}: remove or rename one");
-            return Err(second_pass
-                .describe(number, &[(vec!["cluster".to_owned()], cause)])
-                .concat());
+            return Err(describe((vec!["cluster".to_owned()], cause)));
         }
-        if !warnings.is_empty() {
-            doubts.extend(second_pass.describe(number, &warnings));
-        }
+        doubts.extend(warnings.into_iter().map(describe));
         layout.listings = layout.hosts.extract_if(.., |_, host| host.srv.is_some()).collect();
         layouts.insert(cluster, layout);
     }
     Ok((layouts, doubts))
-}
-
-/// Finds the positions for error messages and warnings. This parser follows the first one, and reads each document at
-/// most once.
-struct SecondPass<'a> {
-    source: Source<'a>,
-    documents: Enumerate<serde_yaml::Deserializer<'a>>,
-}
-
-impl<'a> SecondPass<'a> {
-    fn new(source: Source<'a>) -> Self {
-        Self {
-            source,
-            documents: serde_yaml::Deserializer::from_str(source.text).enumerate(),
-        }
-    }
-
-    /// Returns a message for each problem in the document with this number.
-    fn describe(&mut self, number: usize, problems: &[InvalidValue]) -> Vec<String> {
-        let paths: Vec<_> = problems.iter().map(|(keys, _)| keys.as_slice()).collect();
-        let positions = match self.documents.find(|(index, _)| *index == number) {
-            Some((_, document)) => position::of_values(document, &paths),
-            None => vec![None; problems.len()],
-        };
-        let mut messages = Vec::new();
-        for ((_, cause), position) in problems.iter().zip(positions) {
-            messages.push(self.source.error(position, cause));
-        }
-        messages
-    }
 }
 
 /// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at

@@ -1,4 +1,7 @@
 //! Measures the memory that a layout's values need once its aliases are expanded, without keeping any of them.
+//!
+//! This goes through `serde_yaml` rather than the parser's events, because the limit must cover exactly what the reader
+//! would expand, even where it misreads a repeated anchor.
 
 use std::fmt;
 

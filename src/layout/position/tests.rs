@@ -1,4 +1,4 @@
-use super::{TextPosition, of_values};
+use super::{Positions, TextPosition};
 
 const TEXT: &str = "\
 x-base: &base {handler: &words [a, b]}
@@ -34,11 +34,18 @@ fn one_pass_finds_every_position() {
         ("pools.aliased.handler.1", (1, 36)),
         ("pools.tagged.slots", (13, 24)),
     ];
-    let paths = cases.map(|(path, _)| path.split('.').map(str::to_owned).collect::<Vec<_>>());
-    let paths: Vec<&[String]> = paths.iter().map(Vec::as_slice).collect();
-    let found = of_values(serde_yaml::Deserializer::from_str(TEXT), &paths);
-    assert_eq!(
-        found,
-        cases.map(|(_, (line, column))| Some(TextPosition { line, column }))
-    );
+    for (before, document) in [("", 0), ("---\n---\npools: &base é\n---\n", 2)] {
+        for newline in ["\n", "\r\n"] {
+            let positions = Positions::new(&format!("{before}{TEXT}").replace('\n', newline));
+            for (path, (line, column)) in cases {
+                let keys: Vec<String> = path.split('.').map(str::to_owned).collect();
+                let line = line + before.lines().count();
+                assert_eq!(
+                    positions.of(document, &keys),
+                    Some(TextPosition { line, column }),
+                    "{path}"
+                );
+            }
+        }
+    }
 }
