@@ -53,7 +53,6 @@ pub fn run(
     }
     let dir = open(&options.listen.place)?;
     if options.is_python_pool {
-        worker::python_pool::announce(options.replay_with.take());
         notify(&[b"X_ZHIT_HOME=", dir.path().as_os_str().as_encoded_bytes(), b"\n"].concat());
         crate::sockets::stops::enable();
     }

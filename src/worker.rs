@@ -15,7 +15,6 @@ mod options;
 mod pool_mates;
 mod process;
 mod program_dir;
-pub mod python_pool;
 mod reload;
 mod scratch;
 mod serve;

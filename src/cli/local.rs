@@ -11,7 +11,7 @@ use zhit_core::protocol::limits::GRACE;
 
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
-use crate::layout::{FixedSettings, Handler, Layout, Settings};
+use crate::layout::{FixedSettings, Handler, Layout, Settings, Spelling};
 use crate::net::Context;
 use crate::os::signals::Stop;
 use crate::os::{RoleThread, clock};
@@ -76,6 +76,9 @@ fn run_in(
             client_wait: None,
             elects: false,
             direct: None,
+            spelling: Spelling::Flags,
+            has_pickle_keys: false,
+            replay_command: None,
         },
         reloadable: ReloadableOptions {
             handler,

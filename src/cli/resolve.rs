@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use zhit_core::protocol::{Timing, limits};
 
 use crate::layout::{
-    FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, PoolSize, ServerSettings, Settings, Source,
+    FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, PoolSize, ServerSettings, Settings, Source, Spelling,
     reuse_doubts, unsafe_reuse,
 };
 use crate::os::{descriptors_max, locate, memory};
@@ -147,6 +147,9 @@ pub(super) fn worker_options(
             slots: used_slots,
             client_wait,
             elects: true,
+            spelling: Spelling::Flags,
+            has_pickle_keys: false,
+            replay_command: None,
         },
         reloadable: ReloadableOptions {
             handler,

@@ -11,7 +11,7 @@ use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_starte
 use super::{resolve, texts, values, worker};
 use crate::layout::{
     AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, PlaceInCluster, PoolSize, Role, ServerAddress,
-    ServerSettings, Setting, SpanOrZero,
+    ServerSettings, Setting, SpanOrZero, Spelling,
 };
 use crate::listener::ListenOptions;
 use crate::os::descriptors_max;
@@ -172,13 +172,17 @@ pub(super) fn options(
     let settings = resolve::settings(&args.settings.values, pool_keys, &mut handler)?;
     let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
     worker.reloadable.timeout_default = timeout_default;
+    if args.kept {
+        worker.fixed.spelling = Spelling::Python;
+        worker.fixed.has_pickle_keys = true;
+    }
+    worker.fixed.replay_command = args.replay_with;
     align_limits(&mut listen, &mut worker);
     Ok(ServeOptions {
         worker,
         listen,
         is_private,
         is_python_pool: args.kept,
-        replay_with: args.replay_with,
         watched,
     })
 }

@@ -76,6 +76,27 @@ pub enum Source {
     Layout,
 }
 
+/// How the user of a worker writes its settings, which determines the advice in its messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Spelling {
+    /// As flags, such as `--max-memory`, which also stand for the keys of a layout.
+    #[default]
+    Flags,
+    /// As arguments of `zhit.Pool`, such as `max_memory`. Some flags have no such argument.
+    Python,
+}
+
+impl Spelling {
+    /// Spells the setting that has this key.
+    pub fn name(self, key: &str) -> String {
+        debug_assert!(Setting::all().any(|setting| setting.name == key), "{key}");
+        match self {
+            Self::Flags => format!("--{}", key.replace('_', "-")),
+            Self::Python => key.to_owned(),
+        }
+    }
+}
+
 impl Setting {
     /// All settings, in the order of `--help`.
     pub fn all() -> impl Iterator<Item = &'static Self> {

@@ -16,8 +16,6 @@ pub struct ServeOptions {
     pub is_private: bool,
     /// Set if the keeper of a `zhit.Pool` started this command and decides when it exits (`python/zhit/keeper.py`).
     pub is_python_pool: bool,
-    /// With a keeper: the command that replays a record.
-    pub replay_with: Option<String>,
     /// With `--reload`: the absolute paths of the files in the server's command and of those given to `--watch`.
     pub watched: Option<Vec<PathBuf>>,
 }

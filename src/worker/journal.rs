@@ -5,6 +5,7 @@ mod background;
 pub(super) mod gaps;
 mod hit;
 mod journals;
+mod pickle_key;
 pub(super) mod recorder;
 mod results;
 mod tape;

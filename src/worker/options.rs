@@ -9,7 +9,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{FixedSettings, Handler, PlaceInCluster, PoolSize, WorkerStart};
+use crate::layout::{FixedSettings, Handler, PlaceInCluster, PoolSize, Spelling, WorkerStart};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 use crate::term::log::FOREGROUND;
@@ -82,6 +82,12 @@ pub struct FixedOptions {
     /// This host's address, and the ports on which slots listen for clients on other hosts. With `None`, those clients
     /// reach the slots only through the broker.
     pub direct: Option<(Remote, RangeInclusive<u16>)>,
+    /// How its messages name settings.
+    pub spelling: Spelling,
+    /// Whether requests contain the key that authorises pickle, which recordings must omit.
+    pub has_pickle_keys: bool,
+    /// The command that crash reports name before the path of a recording, in place of `zhit client --replay`.
+    pub replay_command: Option<String>,
 }
 
 /// The options that a reload replaces. A running Hit keeps the ones that it began with.

@@ -11,11 +11,11 @@ use tracing::warn;
 use zhit_core::protocol::Moment;
 use zhit_core::text::human::size;
 
+use crate::layout::Spelling;
 use crate::os::family::Family;
 use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::sync;
-use crate::worker::python_pool;
 
 /// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again
 /// before a process could use up its headroom at this rate.
@@ -33,20 +33,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 pub struct MemoryExcess {
     bytes: u64,
     limit: u64,
+    spelling: Spelling,
 }
 
 impl MemoryExcess {
     /// The limit, together with the name of the option that set it.
     pub fn limit(self) -> String {
-        format!("{} ({})", name_of_limit(), size(self.limit))
-    }
-}
-
-fn name_of_limit() -> &'static str {
-    if python_pool::is_python_pool() {
-        "kill_memory"
-    } else {
-        "--kill-memory"
+        format!("{} ({})", self.spelling.name("kill_memory"), size(self.limit))
     }
 }
 
@@ -66,6 +59,7 @@ pub struct MemoryGuard {
     start_ticks: Option<u64>,
     family: Family,
     limit: u64,
+    spelling: Spelling,
     meter: Mutex<Meter>,
     excess: OnceLock<MemoryExcess>,
 }
@@ -96,12 +90,13 @@ pub fn memory_kills() -> (u64, Option<Moment>) {
 
 impl MemoryGuard {
     /// Guards a child that has just started. Fails if the measuring thread cannot be created.
-    pub(super) fn start(pid: u32, family: Family, limit: u64) -> io::Result<Arc<Self>> {
+    pub(super) fn start(pid: u32, family: Family, limit: u64, spelling: Spelling) -> io::Result<Arc<Self>> {
         let guard = Arc::new(Self {
             pid,
             start_ticks: start_ticks(pid),
             family,
             limit,
+            spelling,
             meter: Mutex::default(),
             excess: OnceLock::new(),
         });
@@ -110,7 +105,7 @@ impl MemoryGuard {
             signals::spawn("memory", watch)?;
             schedule.has_thread = true;
             keep_peak();
-            warn_of_old_kernel();
+            warn_of_old_kernel(spelling);
         }
         let due = clock::now() + pause(limit);
         if schedule.looks.iter().all(|(at, _)| *at > due) {
@@ -151,8 +146,8 @@ impl MemoryGuard {
         if start_ticks(self.pid) != self.start_ticks {
             return None;
         }
-        let limit = self.limit;
-        if self.excess.set(MemoryExcess { bytes, limit }).is_ok() {
+        let (limit, spelling) = (self.limit, self.spelling);
+        if self.excess.set(MemoryExcess { bytes, limit, spelling }).is_ok() {
             let kills = &mut schedule().kills;
             *kills = (kills.0 + 1, Some(clock::now()));
         }
@@ -165,14 +160,14 @@ impl MemoryGuard {
     }
 }
 
-fn warn_of_old_kernel() {
+fn warn_of_old_kernel(spelling: Spelling) {
     if can_add_up() {
         return;
     }
     let text = format!(
         "{} misses children and shared memory: this kernel does not report their usage, so only the largest process counts; use \
          Linux 5.3 or later, or also limit the service or container",
-        name_of_limit()
+        spelling.name("kill_memory")
     );
     // `zhit client --local` has no log.
     if tracing::dispatcher::has_been_set() {

@@ -30,7 +30,7 @@ use super::leader::{Exit, GroupLeader};
 use super::notes;
 use super::pipes::{InputPipe, Lines, OutputPipe};
 use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
-use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
+use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource, Spelling};
 use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::{SpawnOptions, own_program};
 use crate::os::{family, start_dir};
@@ -191,7 +191,8 @@ impl HandlerProcess {
         let leader = GroupLeader::start(command, spawn_options, sandbox_entry)?;
         Ok(Self {
             name: notes::name_of(handler),
-            guard: leader.guard(context.kill_memory)?,
+            // Python pools have only servers.
+            guard: leader.guard(context.kill_memory, Spelling::Flags)?,
             leader,
             stdin,
             output_pipes: [stdout, stderr],

@@ -27,7 +27,6 @@ use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
 use crate::sync;
 use crate::worker::options::FixedOptions;
-use crate::worker::python_pool;
 
 /// The maximum number of bytes queued for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -81,8 +80,10 @@ impl AccessLog {
         };
         let refuse = |error| {
             let path = crate::os::locate(path).display().to_string();
-            let remedy = python_pool::wording("choose another --access-log", "choose another access_log");
-            format!("cannot write the access log {path}: {error}; {remedy}, or create the file for this user")
+            let name = options.spelling.name("access_log");
+            format!(
+                "cannot write the access log {path}: {error}; choose another {name}, or create the file for this user"
+            )
         };
         let mut target = Target::new(path);
         match target.open() {

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
+use crate::layout::Spelling;
 use crate::sync;
-use crate::worker::python_pool::is_python_pool;
 
 /// A report names only recent Hits, so older gaps are forgotten.
 const GAPS_MAX: usize = 4096;
@@ -23,17 +23,17 @@ pub(in crate::worker) enum Gap {
 
 impl Gap {
     /// The cause and the fix, as shown to the user.
-    pub(in crate::worker) fn advice(self) -> &'static str {
+    pub(in crate::worker) fn advice(self, spelling: Spelling) -> String {
         match self {
-            Self::Arriving | Self::Unsent => "the caller had not sent all of its request",
-            Self::TooLarge if is_python_pool() => {
-                "the caller sent too much data; call the class yourself with the same data"
+            Self::Arriving | Self::Unsent => "the caller had not sent all of its request".to_owned(),
+            Self::TooLarge if spelling == Spelling::Python => {
+                "the caller sent too much data; call the class yourself with the same data".to_owned()
             }
-            Self::Disk if is_python_pool() => {
-                "the disk was full or too slow; choose another directory for record_failed"
+            Self::TooLarge => "the caller sent too much data; raise --record-max".to_owned(),
+            Self::Disk => {
+                let name = spelling.name("record_failed");
+                format!("the disk was full or too slow; choose another directory for {name}")
             }
-            Self::TooLarge => "the caller sent too much data; raise --record-max",
-            Self::Disk => "the disk was full or too slow; choose another directory for --record-failed",
         }
     }
 }

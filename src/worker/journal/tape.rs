@@ -9,11 +9,11 @@ use zhit_core::slot::{End, Hit, NextHandler};
 use zhit_core::{Exit, frame};
 
 use super::gaps::Gap;
+use super::pickle_key;
 use super::recorder::{Job, Recorder, name_of};
 use crate::layout::RecordedHits;
 use crate::runtime::state::SlotFile;
 use crate::sockets::recording::Body;
-use crate::worker::python_pool;
 
 /// A long request is written in parts of this size. Once this much has been sent, the Hit can no longer move to another
 /// slot.
@@ -80,8 +80,8 @@ impl RecordingBuffer {
             return self.set_gap(Some(Gap::TooLarge));
         }
         body.bytes.extend_from_slice(bytes);
-        if python_pool::is_python_pool() && *length == body.bytes.len() as u64 {
-            python_pool::hide_key(&mut body.bytes);
+        if self.recorder.hides_pickle_keys && *length == body.bytes.len() as u64 {
+            pickle_key::hide(&mut body.bytes);
         }
         if body.bytes.len() >= PART_BYTES {
             let part = [&frame::head_of_body(body.bytes.len(), false)[..], &body.bytes].concat();

@@ -31,7 +31,6 @@ use crate::os::family;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::process::info::ProcessInfo;
-use crate::worker::python_pool;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::hit::claim::Claim;
 use crate::worker::server::hit::connection::ServerConnection;
@@ -155,7 +154,7 @@ impl ServerBroadcast {
             progress: None,
             active_at: now,
         });
-        let may_lie = python_pool::is_python_pool() && servers.context().sandbox.is_some();
+        let may_lie = servers.context().has_keeper() && servers.context().sandbox.is_some();
         Self {
             asked: asked.collect(),
             turned_at: now,

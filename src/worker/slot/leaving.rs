@@ -5,10 +5,10 @@ use std::time::Duration;
 use tracing::warn;
 use zhit_core::protocol::Moment;
 
+use crate::layout::Spelling;
 use crate::net::Poll;
 use crate::os::{clock, flood};
 use crate::sockets::LeavingConnection;
-use crate::worker::python_pool;
 
 /// The slot stops accepting Hits when this many clients have unread replies, or when it holds this many bytes for them.
 const READERS_MAX: usize = 128;
@@ -21,30 +21,39 @@ const FINISHED_MAX: usize = 16;
 /// the slot before then.
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
-#[derive(Default)]
-pub(super) struct LeavingClients(Vec<LeavingConnection>);
+pub(super) struct LeavingClients {
+    connections: Vec<LeavingConnection>,
+    spelling: Spelling,
+}
 
 impl LeavingClients {
+    pub(super) const fn new(spelling: Spelling) -> Self {
+        Self {
+            connections: Vec::new(),
+            spelling,
+        }
+    }
+
     /// Keeps a connection until its client has read everything.
     pub(super) fn keep(&mut self, leaving: LeavingConnection) {
         let was_full = self.is_full();
-        self.0.push(leaving);
+        self.connections.push(leaving);
         if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
             let readers = self.readers().count();
             warn!(
                 "a slot takes no new Hits for now, because {readers} clients have not finished reading their replies"
             );
         }
-        if self.0.len() - self.readers().count() > FINISHED_MAX
-            && let Some(oldest) = self.0.iter().position(|leaving| !leaving.is_unread())
+        if self.connections.len() - self.readers().count() > FINISHED_MAX
+            && let Some(oldest) = self.connections.iter().position(|leaving| !leaving.is_unread())
         {
             // The client can still read the data that is already in the socket.
-            self.0.remove(oldest);
+            self.connections.remove(oldest);
         }
     }
 
     fn readers(&self) -> impl Iterator<Item = &LeavingConnection> {
-        self.0.iter().filter(|leaving| leaving.is_unread())
+        self.connections.iter().filter(|leaving| leaving.is_unread())
     }
 
     /// Whether there is no room for the client of another Hit.
@@ -55,25 +64,29 @@ impl LeavingClients {
 
     /// Reads and writes as much as possible, and closes finished connections.
     pub(super) fn turn(&mut self, now: Moment) {
-        self.0.retain_mut(|leaving| !leaving.turn(now));
+        self.connections.retain_mut(|leaving| !leaving.turn(now));
         while self.is_full()
-            && let Some(stalled) = self.0.iter().position(|leaving| leaving.is_stalled(now))
+            && let Some(stalled) = self.connections.iter().position(|leaving| leaving.is_stalled(now))
         {
-            self.0.remove(stalled).disconnect();
+            self.connections.remove(stalled).disconnect();
         }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.connections.is_empty()
     }
 
     pub(super) fn next_deadline(&self, now: Moment) -> Option<Moment> {
         let due = |leaving| quiet_until(leaving, now).or_else(|| leaving.next_deadline());
-        self.0.iter().filter_map(due).min()
+        self.connections.iter().filter_map(due).min()
     }
 
     pub(super) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
-        for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
+        for leaving in self
+            .connections
+            .iter()
+            .filter(|leaving| quiet_until(leaving, now).is_none())
+        {
             poll.fd(leaving, leaving.interest());
         }
     }
@@ -82,7 +95,10 @@ impl LeavingClients {
 impl Drop for LeavingClients {
     fn drop(&mut self) {
         if let readers @ 1.. = self.readers().count() {
-            let remedy = python_pool::wording("; a longer --grace gives them more time", "");
+            let remedy = match self.spelling {
+                Spelling::Flags => "; a longer --grace gives them more time",
+                Spelling::Python => "",
+            };
             warn!("the worker is exiting, so {readers} clients of a slot will lose the rest of their replies{remedy}");
         }
     }
@@ -116,10 +132,13 @@ mod tests {
 
     #[test]
     fn finished_clients_make_room_for_each_other_and_lose_nothing() {
-        let mut clients = LeavingClients::default();
+        let mut clients = LeavingClients::new(Spelling::Flags);
         let _slow = add(&mut clients, UNREAD_BYTES_MAX / 2);
         let finished: Vec<_> = (0..FINISHED_MAX * 2).map(|_| add(&mut clients, 5)).collect();
-        assert_eq!((clients.readers().count(), clients.0.len()), (1, 1 + FINISHED_MAX));
+        assert_eq!(
+            (clients.readers().count(), clients.connections.len()),
+            (1, 1 + FINISHED_MAX)
+        );
         for mut client in finished {
             assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 5);
         }
@@ -127,7 +146,10 @@ mod tests {
 
     #[test]
     fn only_a_full_slot_disconnects_a_stalled_client() {
-        let (mut clients, much_later) = (LeavingClients::default(), Moment::ZERO + Duration::from_secs(3600));
+        let (mut clients, much_later) = (
+            LeavingClients::new(Spelling::Flags),
+            Moment::ZERO + Duration::from_secs(3600),
+        );
         let _slow = [(); 2].map(|()| add(&mut clients, UNREAD_BYTES_MAX * 3 / 4));
         clients.turn(Moment::ZERO + Duration::from_secs(10));
         assert!(clients.is_full());

@@ -92,7 +92,7 @@ impl SlotThread {
             io: CallerIo {
                 runner,
                 listener,
-                leaving: LeavingClients::default(),
+                leaving: LeavingClients::new(worker.fixed.spelling),
                 direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0 as u16),
                 worker,
             },

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::{Timing, WorkerId};
 
+use crate::layout::Spelling;
 use crate::sandbox::Sandbox;
 use crate::worker::Foreground;
 
@@ -25,6 +26,7 @@ pub(crate) struct Context {
     pub(crate) client_wait: Option<Duration>,
     /// With `--no-deadlines`, the worker waits for its servers indefinitely, as if a debugger held them.
     pub(crate) has_no_deadlines: bool,
+    pub(crate) spelling: Spelling,
     pub(crate) foreground: Option<Arc<Foreground>>,
     pub(crate) sandbox: Option<Arc<Sandbox>>,
 }
@@ -38,6 +40,11 @@ impl Context {
     /// Whether `zhit serve` has announced that it is ready.
     pub(super) fn was_ready(&self) -> bool {
         self.foreground.as_ref().is_some_and(|one| one.is_ready())
+    }
+
+    /// Whether the keeper of a Python pool has started this worker.
+    pub(crate) fn has_keeper(&self) -> bool {
+        self.foreground.as_ref().is_some_and(|one| one.is_python_pool())
     }
 
     /// Whether advice may name the flags of `zhit serve`.

@@ -18,7 +18,6 @@ use super::task::Task;
 use super::versions::SETTLED_AFTER;
 use crate::worker::crashes::Ending;
 use crate::worker::process::info::ProcessInfo;
-use crate::worker::python_pool;
 
 /// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.
 const SPARE_MAX: Duration = Duration::from_secs(10);
@@ -244,9 +243,9 @@ impl State {
             self.oversize = None;
             return;
         };
-        let excess = python_pool::wording("already has more than --max-memory", "already has more than max_memory");
+        let name = self.context.spelling.name("max_memory");
         let text = format!(
-            "a new server {excess} ({}), so each one is replaced after its first Hit; raise the limit",
+            "a new server already has more than {name} ({}), so each one is replaced after its first Hit; raise the limit",
             size(limit)
         );
         if self.oversize.as_ref() != Some(&text) {

@@ -57,6 +57,7 @@ impl Servers {
             timing: options.timing,
             client_wait: options.client_wait,
             has_no_deadlines: options.settings.has_no_deadlines(),
+            spelling: options.spelling,
             foreground,
             sandbox,
         };

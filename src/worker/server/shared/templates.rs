@@ -9,7 +9,7 @@ use zhit_core::fleet::{ServerId, TemplateId};
 
 use super::state::{Advice, LogLine, State};
 use super::task::Task;
-use crate::worker::python_pool;
+use crate::layout::Spelling;
 
 /// The last part of the message that is logged when an old template is lost.
 const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";
@@ -33,18 +33,20 @@ impl State {
     fn check_sandbox_separates_hits(&mut self) {
         let policy = self.fleet().policy();
         if self.context.sandbox.is_some() && policy.max_hits == Some(1) && !policy.belongs_to_hit {
-            let text = python_pool::wording(
-                "a process can get several Hits despite --max-hits 1, so the sandbox does not separate them; use --processes, not --slots",
-                "a process can get several Hits despite max_hits=1, so the sandbox does not separate them; remove the slots argument",
-            );
-            self.advise_once(Advice::SharedSandbox, text.to_owned());
+            let (limit, fix) = match self.context.spelling {
+                Spelling::Flags => ("--max-hits 1", "use --processes, not --slots"),
+                Spelling::Python => ("max_hits=1", "remove the slots argument"),
+            };
+            let text =
+                format!("a process can get several Hits despite {limit}, so the sandbox does not separate them; {fix}");
+            self.advise_once(Advice::SharedSandbox, text);
         }
     }
 
     pub(super) fn on_no_template(&mut self, id: ServerId) {
-        let fix = python_pool::wording("or remove --preload", "or remove preload");
+        let name = self.context.spelling.name("preload");
         let why = format!(
-            "the program serves without becoming a template; use zhit.h, zhit.hpp or zhit.serve of this release, {fix}"
+            "the program serves without becoming a template; use zhit.h, zhit.hpp or zhit.serve of this release, or remove {name}"
         );
         self.fail_preload(id, &why);
     }

@@ -20,7 +20,7 @@ use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, Wo
 use super::readiness::Readiness;
 use super::state::State;
 use super::{Context, Exited, Launch, Origin, ServerEvent, Servers, SupervisorView, Task};
-use crate::layout::{Handler, PoolSize, ServerSettings};
+use crate::layout::{Handler, PoolSize, ServerSettings, Spelling};
 use crate::os::Waker;
 use crate::runtime::state::{WorkerFile, WorkerInfo};
 use crate::sockets::Stream;
@@ -116,6 +116,7 @@ impl World {
             timing: Timing::default(),
             client_wait: None,
             has_no_deadlines: false,
+            spelling: Spelling::Flags,
             foreground: None,
             sandbox: None,
         };
@@ -127,7 +128,7 @@ impl World {
         let file = WorkerFile::in_memory(Incarnation(1), &info);
         let waker = Waker::new().unwrap();
         let archive = crashes::archive(dir.path().join("crashes"));
-        let reports = CrashReports::new(archive, WorkerId(1), file, None, waker.clone());
+        let reports = CrashReports::new(archive, WorkerId(1), file, None, Spelling::Flags, waker.clone());
         Self {
             rng,
             servers: Servers::with_clock(context, waker.clone(), reports, now).unwrap(),

@@ -16,7 +16,6 @@ use super::task::Task;
 use crate::layout::ServerAddress;
 use crate::sandbox::explain;
 use crate::worker::process::memory::LoanMemory;
-use crate::worker::python_pool;
 
 impl State {
     /// Acts on a symptom. `address` is set if the server is not a process of this worker.
@@ -104,7 +103,7 @@ impl State {
         let limit = entry.server.server_settings().max_memory.unwrap_or_default();
         // A server that is too large from the start has its own warning.
         if self.history.on_outgrown(entry.claims) && self.oversize.is_none() {
-            let name = python_pool::wording("--max-memory", "max_memory");
+            let name = self.context.spelling.name("max_memory");
             let text = format!(
                 "each server exceeds {name} ({}) in its first Hit, so zhit starts a new one after every Hit; raise the limit",
                 size(limit)

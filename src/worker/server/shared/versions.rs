@@ -14,7 +14,6 @@ use super::task::Task;
 use crate::layout::{Handler, Server, ServerSettings};
 use crate::sync;
 use crate::term::log;
-use crate::worker::python_pool;
 
 /// Servers start once their files have been unchanged for this long, because editors and compilers write in several
 /// steps.
@@ -59,7 +58,7 @@ impl Servers {
             wants_full_trial: server_settings.wants_full_trial,
             belongs_to_hit: (server_settings.processes.is_some() || separates_hits) && slots == 1,
             grace,
-            has_keeper: python_pool::is_python_pool(),
+            has_keeper: self.context.has_keeper(),
             shrinking: server_settings.min_processes.map(|minimum| Shrinking {
                 minimum,
                 after: server_settings.shrink_after.unwrap_or(SHRINK_AFTER),
