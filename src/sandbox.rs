@@ -393,10 +393,8 @@ impl Sandbox {
 pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
     match sandbox.filter(|sandbox| sandbox.allowed.keeper.is_none()) {
         Some(_) if failure.is_empty() => SANDBOX_HINT.to_owned(),
-        // The message about a refused template already says how to fix the problem.
-        Some(_) if failure.contains(" it in setup") || failure.contains(" them in setup") => failure,
-        Some(_) if !failure.contains(SANDBOX_HINT) => format!("{failure}; {SANDBOX_HINT}"),
-        _ => failure,
+        Some(_) => format!("{failure}; {SANDBOX_HINT}"),
+        None => failure,
     }
 }
 

@@ -7,7 +7,6 @@ mod man_page;
 mod markup;
 mod modules;
 mod needed_by;
-mod recognised_words;
 mod reference;
 mod shared_flags;
 mod texts;

@@ -246,12 +246,13 @@ class StartRaised(_Noted):
     failure: str  # The exception, as a message in base64.
 
 
-class _Late(_Noted, total=False):
+class _Cause(_Noted, total=False):
     is_late: Literal[True]  # The start took too long.
+    has_remedy: bool  # Whether the output already suggests a fix, so that a wider sandbox would not help.
 
 
 @final
-class StartEnded(_Late):
+class StartEnded(_Cause):
     """The start failed without an exception."""
 
     output: str

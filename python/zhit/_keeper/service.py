@@ -51,6 +51,7 @@ class Service:
         if plan.get("sandbox"):
             self._environment = {**folders.variables_for_sandbox(folder), **self._environment}
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
+        self.has_remedy = False  # Whether the error with which it exits suggests a fix.
         self.address = os.path.join(folder, plan["socket"])
         self.notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         with contextlib.suppress(FileNotFoundError):

@@ -107,3 +107,8 @@ with open('file', 'w+') as file:
     ctypes.CDLL(None).mmap(None, ctypes.c_size_t(1), mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), ctypes.c_long(0))
 """
     assert "has writable shared memory" in Served(site, code, *SANDBOX).failure()
+
+
+@pytest.mark.parametrize(("code", "has_hint"), [("pipe = os.pipe()", False), ("raise SystemExit('open it in setup')", True)])
+def test_only_a_refused_template_gets_no_hint_about_the_sandbox(site, code, has_hint):
+    assert ("it runs in a sandbox" in Served(site, code, *SANDBOX).failure()) == has_hint

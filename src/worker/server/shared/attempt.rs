@@ -13,7 +13,13 @@ pub(super) struct Attempt {
     /// Set if a process exited before it accepted any connection, so it may not be a server at all.
     pub(super) has_never_accepted: bool,
     /// Why the start failed.
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<FailedAttempt>,
+}
+
+pub(super) struct FailedAttempt {
+    pub(super) text: String,
+    /// Set if the cause came with its own fix.
+    pub(super) has_remedy: bool,
 }
 
 impl Attempt {

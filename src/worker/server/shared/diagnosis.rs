@@ -17,6 +17,8 @@ pub(super) struct Trouble {
     pub(super) state: ServerState,
     /// Describes the problem. Its consequences are left out, because they can change.
     pub(super) text: String,
+    /// Set if the text already says what to do, so it needs no hint about the sandbox.
+    pub(super) has_remedy: bool,
 }
 
 /// A verdict that has not been carried out yet.
@@ -27,6 +29,8 @@ pub(crate) struct Diagnosis {
     /// Set if the server rejects connections. It is replaced like a hung server, but no caller had to wait, so this is
     /// not counted as a hang.
     pub(super) is_rejection: bool,
+    /// See [`Trouble::has_remedy`].
+    pub(super) has_remedy: bool,
 }
 
 impl Diagnosis {

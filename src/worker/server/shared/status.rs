@@ -22,7 +22,12 @@ impl Servers {
 
     /// Why no server will start until its files change; `None` if one is running or will start.
     pub fn failure(&self) -> Option<String> {
-        self.read(|state| state.attempt.failure.clone())
+        self.read(|state| Some(state.attempt.failure.as_ref()?.text.clone()))
+    }
+
+    /// Whether that [failure](Self::failure) came with its own fix.
+    pub fn failure_has_remedy(&self) -> bool {
+        self.read(|state| state.attempt.failure.as_ref().is_some_and(|one| one.has_remedy))
     }
 
     /// The process id of the server that gets new Hits, if the worker started it.

@@ -26,7 +26,7 @@ impl State {
         }
         match fitness {
             Ok(()) => self.check_sandbox_separates_hits(),
-            Err(why) => self.fail_preload(id, &why),
+            Err(why) => self.refuse_template(id, &why),
         }
     }
 
@@ -90,6 +90,19 @@ impl State {
     }
 
     fn fail_preload(&mut self, id: ServerId, why: &str) {
-        self.on_symptom(id, Symptom::NotStarted(format!("cannot preload the server: {why}")));
+        self.on_symptom(id, not_preloaded(why));
     }
+
+    /// Each reason for a refusal says what to change in the code, and a wider sandbox would not help.
+    fn refuse_template(&mut self, id: ServerId, why: &str) {
+        if self.entries.contains_key(&id) {
+            let mut diagnosis = self.diagnose(id, None, not_preloaded(why));
+            diagnosis.has_remedy = true;
+            self.conclude(diagnosis, None);
+        }
+    }
+}
+
+fn not_preloaded(why: &str) -> Symptom {
+    Symptom::NotStarted(format!("cannot preload the server: {why}"))
 }

@@ -9,6 +9,7 @@ use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::message::ServerState;
 use zhit_core::text::human::size;
 
+use super::attempt::FailedAttempt;
 use super::diagnosis::{Diagnosis, Trouble};
 use super::entry::Entry;
 use super::state::{Advice, LogLine, State};
@@ -30,6 +31,15 @@ impl State {
         address: Option<&ServerAddress>,
         symptom: Symptom,
     ) -> Option<Diagnosis> {
+        let diagnosis = self.diagnose(id, address, symptom);
+        if diagnosis.verdict.reads_stacks {
+            return Some(diagnosis);
+        }
+        self.conclude(diagnosis, None);
+        None
+    }
+
+    pub(super) fn diagnose(&self, id: ServerId, address: Option<&ServerAddress>, symptom: Symptom) -> Diagnosis {
         let entry = self.entries.get(&id);
         let process = entry.and_then(|entry| entry.process.clone());
         let memory = process.as_ref().and_then(|process| process.memory.as_ref());
@@ -41,17 +51,13 @@ impl State {
             timing: self.context.timing,
             has_no_deadlines: self.context.has_no_deadlines,
         };
-        let diagnosis = Diagnosis {
+        Diagnosis {
             id,
             is_rejection: matches!(symptom, Symptom::Unreachable(_) | Symptom::Closes),
             verdict: diagnose(self.fleet(), &facts, symptom),
             process,
-        };
-        if diagnosis.verdict.reads_stacks {
-            return Some(diagnosis);
+            has_remedy: false,
         }
-        self.conclude(diagnosis, None);
-        None
     }
 
     /// Acts on a symptom, and leaves it to the supervisor to read the stacks if they are needed.
@@ -89,7 +95,12 @@ impl State {
         let Some((level, text)) = message else { return };
         let text = with_report(text, report, &self.context.host);
         match level {
-            Level::Trouble(state) => self.add_trouble(id, state, text),
+            Level::Trouble(state) => self.add_trouble(Trouble {
+                id,
+                state,
+                text,
+                has_remedy: diagnosis.has_remedy,
+            }),
             Level::Info => self.log(LogLine::Info(text)),
             Level::Warning => self.log(LogLine::Warning(text)),
             Level::Repeated => self.log(LogLine::Repeated(text)),
@@ -127,10 +138,13 @@ impl State {
     }
 
     /// Stores and logs why a server cannot be used. A recurring problem is logged once.
-    fn add_trouble(&mut self, id: ServerId, state: ServerState, text: String) {
+    fn add_trouble(&mut self, mut trouble: Trouble) {
+        let id = trouble.id;
         let has_given_up = self.fleet().has_given_up();
-        let text = if has_given_up { self.fail_attempt(&text) } else { text };
-        let trouble = Trouble { id, state, text };
+        if has_given_up {
+            trouble.text = self.fail_attempt(&trouble.text, trouble.has_remedy);
+            trouble.has_remedy = true;
+        }
         let is_known = self.troubles.iter().any(|known| known.text == trouble.text);
         if !is_known && !has_given_up {
             self.log(LogLine::Warning(self.describe_trouble(&trouble)));
@@ -142,29 +156,34 @@ impl State {
         self.troubles = troubles;
     }
 
-    /// The fleet has given up. Returns the reason to show to callers and `zhit ping`, which is always the reason for
-    /// the first failure.
-    fn fail_attempt(&mut self, why: &str) -> String {
+    /// The fleet has given up. Returns the reason to show to callers and `zhit ping`, with any hints. It is always the
+    /// reason for the first failure.
+    fn fail_attempt(&mut self, why: &str, has_remedy: bool) -> String {
         if let Some(failure) = &self.attempt.failure {
-            return failure.clone();
+            return failure.text.clone();
         }
         let was_ready = self.context.was_ready();
         if was_ready {
             self.log(LogLine::Error(format!("{why}; waiting for the next change")));
         }
-        let failure = self.attempt.describe_failure(why, was_ready);
-        let mut failure = explain(self.context.sandbox.as_ref(), failure);
+        let mut failure = self.attempt.describe_failure(why, was_ready);
+        if !has_remedy {
+            failure = explain(self.context.sandbox.as_ref(), failure);
+        }
         if self.attempt.has_never_accepted && !was_ready && self.context.has_flags_of_serve() {
             failure.push_str("; if it is not a server, but reads stdin and writes stdout, use --per-request -- CMD");
         }
-        self.attempt.failure = Some(failure.clone());
+        self.attempt.failure = Some(FailedAttempt {
+            text: failure.clone(),
+            has_remedy,
+        });
         failure
     }
 
     /// Describes a trouble together with its current consequences.
     pub(super) fn describe_trouble(&self, trouble: &Trouble) -> String {
         let text = self.fleet().with_consequences(trouble.id, &trouble.text);
-        if trouble.state == ServerState::Failed {
+        if trouble.state == ServerState::Failed && !trouble.has_remedy {
             explain(self.context.sandbox.as_ref(), text)
         } else {
             text
