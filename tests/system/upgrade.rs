@@ -455,7 +455,6 @@ fn a_full_pool_serves_the_callers_of_both_releases(old: &str) {
         }
         start_workers(&mut cluster.hosts[0], 1, NOTES);
         cluster.hosts[0].wait_for_slots(SLOTS);
-        cluster.wait_until_connected();
         cluster.hosts[0].install(other);
         let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
         let listeners = [alpha, beta].map(|host| listen(host, "socket", &["--wait", NEVER]));
