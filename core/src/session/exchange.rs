@@ -125,11 +125,17 @@ impl Session {
     /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new
     /// request can begin.
     pub fn room(&self) -> Option<usize> {
-        if self.exchange.is_complete || self.outcome().is_some() {
+        if self.exchange.is_complete || self.outcome().is_some() || self.must_await_first_reply() {
             None
         } else {
             self.exchange.requests.room()
         }
+    }
+
+    /// Whether a script holds back its later requests. They could outgrow the copy with which the Hit starts over (rule
+    /// O3), and if the Hit were lost at its start, the user could not rule out that they ran.
+    fn must_await_first_reply(&self) -> bool {
+        self.config.fails_fast && self.may_start_over() && self.is_outstanding() && !self.is_mid_request()
     }
 
     /// With [`fails_fast`](super::Config::fails_fast), the request that has failed. The later ones never run, even if

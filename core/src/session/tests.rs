@@ -1151,3 +1151,18 @@ fn a_request_may_have_run_if_its_handler_has_ended() {
     assert!(loss_by(ClosedReason::HandlerEnded).ends_with("request 1 may have run without a complete answer"));
     assert!(loss_by(ClosedReason::WorkerDied).ends_with("request 1 ran without a complete answer"));
 }
+
+#[test]
+fn a_script_sends_requests_ahead_only_after_its_first_reply_has_begun() {
+    let config = Config {
+        fails_fast: true,
+        ..config()
+    };
+    let mut bench = Bench::new(|now| Session::open(now, key(), config));
+    assert_eq!(bench.hit.room(), None);
+    bench.receive(Message::Opened(bench.opened()));
+    assert_eq!(bench.hit.room(), None, "the Hit may still move to another slot");
+    bench.receive(Message::Data(bench.data()));
+    bench.write();
+    assert!(bench.hit.is_outstanding() && bench.hit.room().is_some());
+}
