@@ -118,7 +118,7 @@ pub struct Config {
     /// Whether this process is a listener that can pass its client's connection to the slot. If so, the slot also sends
     /// it OPENED directly.
     pub is_listener: bool,
-    /// See [`Open::needs_public_pool`](crate::protocol::message::Open::needs_public_pool).
+    /// See [`Terms::needs_public_pool`](crate::protocol::message::Terms::needs_public_pool).
     pub needs_public_pool: bool,
     /// The random number of this listener, if the caller can take an offer (rule O7); otherwise 0.
     pub listener: u64,

@@ -136,7 +136,7 @@ impl Shared {
         self.send(client, Message::Placement(placement));
     }
 
-    /// Whether a client [wants](Open::wanted_host) a host that no longer has this address.
+    /// Whether a client [wants](crate::protocol::message::Search::wanted_host) a host that no longer has this address.
     pub(super) fn is_other_host(&self, wanted_host: &str) -> bool {
         !wanted_host.is_empty() && wanted_host != self.config.host
     }
@@ -198,7 +198,7 @@ impl Shared {
         self.registry.lacks_program(pool) && self.other_hosts.serve_with(pool, has_program)
     }
 
-    /// Whether only [pinned](Open::is_pinned) clients get the slots of this pool.
+    /// Whether only [pinned](crate::protocol::message::Search::is_pinned) clients get the slots of this pool.
     pub(super) fn is_drained(&self, pool: &str) -> bool {
         self.drain.is_some() && !self.registry.is_private(pool) && !is_planted(Bug::IgnoresDrain)
     }

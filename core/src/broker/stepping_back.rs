@@ -39,7 +39,7 @@ pub(super) struct WaitForHealthy {
     interval: Duration,
     here: HealthyCapacity,
     is_healthy_elsewhere: bool,
-    /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
+    /// Whether a client's interval ends early if it has no more time to spare (`spare_ms`). Not beside a refused
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
     heeds_waits: bool,
     /// Set beside a worker whose program exits with 126 or 127, or whose disk is full, if a healthy worker is known.
