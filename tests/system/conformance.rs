@@ -15,24 +15,24 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance
 ///
 /// `german` runs the driver in a locale that writes 1.5 as 1,5, provided that the locale's sources are installed.
 const TABLE: &str = "
-    c::client           | client         | c                  | announce                                                      | cc
-    c::server           | server         | c-server           |                                                               | cc
-    c::methods          | methods-server | c-methods          |                                                               | cc german
-    dotnet::client      | client         | dotnet             | tls progress cancel keep announce                             | dotnet openssl
-    dotnet::async       | client         | dotnet async       | tls progress cancel keep announce                             | dotnet openssl
-    dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns failure-raises unopened-commits | dotnet
-    dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
-    java::client        | client         | java               | tls progress cancel keep announce                             | javac openssl
-    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-raises unopened-refuses | javac german
-    node::client        | client         | node               | tls progress cancel keep announce                             | node openssl
-    node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-raises with-only drop      | node german
-    php::client         | client         | php                | tls announce                                                  | php php-openssl openssl
-    php::calls          | calls-client   | php-calls          | list drop                                                     | php german
-    python::client      | client         | python             | tls progress cancel keep announce                             | openssl
-    python::asyncio     | client         | python-asyncio     | tls progress cancel keep announce                             | openssl
-    python::server      | server         | python-server      |                                                               |
-    python::calls       | calls-client   | python-calls       | ndarray stream pieces columns failure-raises                  | german
-    python::class       | calls-server   | python-class       |                                                               | german
+    c::client           | client         | c                  | announce verdict                                        | cc
+    c::server           | server         | c-server           |                                                         | cc
+    c::methods          | methods-server | c-methods          |                                                         | cc german
+    dotnet::client      | client         | dotnet             | tls progress cancel keep announce verdict               | dotnet openssl
+    dotnet::async       | client         | dotnet async       | tls progress cancel keep announce verdict               | dotnet openssl
+    dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns no-block sessions no-open | dotnet
+    dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns no-block sessions no-open | dotnet
+    java::client        | client         | java               | tls progress cancel keep announce verdict               | javac openssl
+    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns no-block sessions no-open | javac german
+    node::client        | client         | node               | tls progress cancel keep announce verdict               | node openssl
+    node::calls         | calls-client   | node-calls         | ndarray list stream pieces no-block sessions            | node german
+    php::client         | client         | php                | tls announce verdict                                    | php php-openssl openssl
+    php::calls          | calls-client   | php-calls          | list no-block sessions                                  | php german
+    python::client      | client         | python             | tls progress cancel keep announce verdict               | openssl
+    python::asyncio     | client         | python-asyncio     | tls progress cancel keep announce verdict               | openssl
+    python::server      | server         | python-server      |                                                         |
+    python::calls       | calls-client   | python-calls       | ndarray stream pieces columns                           | german
+    python::class       | calls-server   | python-class       |                                                         | german
 ";
 
 /// Slow conversations that repeat other ones over TLS. They run as a separate test.

@@ -15,9 +15,10 @@ from .wire import Mismatch, Silence
 
 WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
 NUMBERED = ("handle", "generator")
-DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "exit": False, "ask_exit": False}
+FLAGS = ("close", "done", "exit", "ask_close", "ask_exit", "outside_block")
+DEFAULTS = {"do": "call", "args": [], "kwargs": {}, **dict.fromkeys(FLAGS, False)}
 # Other keys may be added freely.
-DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done", "exit", "ask_exit", "ran")
+DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "ran", *FLAGS)
 SHOWN_BYTES = 400
 ABILITIES = {"ndarray", "stream", "pieces"}  # A server has no command that lists them, so it must have all.
 
@@ -34,6 +35,7 @@ CLIENT_STEPS = {
     "sample": SAMPLE,
     "relay": [*FETCH, ECHO[1], *ECHO, "< ok"],
     "refuse": [*FETCH, ECHO[1], "< error *"],
+    "needs-block": ['< error ~".with" or error ~".With" or error ~"::with"'],
 }
 SERVER_STEPS = {
     "open": OPEN,
@@ -165,6 +167,9 @@ class Side:
                 raise Mismatch(show(data, SHOWN_BYTES))
             for reply, piece in zip(replies, pieces):
                 self.expect(reply, piece)
+        for name in ("raised", *FLAGS):
+            if expected.get(name) == "*":
+                got[name] = "*"
         for name in ("error", "raised"):
             if isinstance(expected.get(name), dict) and isinstance(got.get(name), dict):
                 got[name] = {key: item for key, item in got[name].items() if key in expected[name]}
@@ -209,9 +214,11 @@ class CallsClientPlayer(ClientPlayer):
             verb, _, rest = step.text.partition(" ")
             self.transcript.note("step", step.text)
             if verb == "start":
-                if rest == "in-block" and "with-only" not in self.abilities:
-                    rest = ""
-                self._write(f"open {self.addresses[0].text.encode().hex()} {rest}".strip())
+                self._start(rest)
+            elif verb == "resume":
+                self._resume(rest)
+            elif verb == "rollback":
+                self._expect_rollback()
             elif verb == "frames":
                 self.side.frame_bytes = int(rest)
             elif verb == "page":
@@ -220,6 +227,32 @@ class CallsClientPlayer(ClientPlayer):
                 self.connection().send(self.side.frames(rest, b"E" if verb == "server" else b"D"))
             else:
                 self.play(step.words)
+
+    def _start(self, how: str) -> None:
+        self._write(f"open {self.addresses[0].text.encode().hex()} {how}".strip())
+
+    def _resume(self, how: str) -> None:
+        """A client must not open the session's instance again, but may check with `list` that the session is alive."""
+
+        def has_request() -> bool:
+            return any("E" in client.waiting_kinds() for client in self.waiting)
+
+        self._start(f"{how} resumed".strip())
+        self._wait(lambda: b"\n" in self.printed or has_request(), "no line from the driver", self.patience)
+        if has_request():
+            self.side.expect('{"do":"list"}', self.connection().request())
+            self.connection().send(self.side.frames('{"value":[]}'))
+        self._expect(["ok"])
+
+    def _expect_rollback(self) -> None:
+        """`__exit__` gets an exception both from a disconnect and from a `close` with `raised`."""
+        client = self.connection()
+        while "E" not in client.waiting_kinds() and not client.has_ended:
+            client.fill(len(client.input) + 1)
+        if "E" in client.waiting_kinds():
+            self.side.expect('{"do":"close","raised":{}}', client.request())
+            client.send(self.side.frames('{"value":null}'))
+        client.end()
 
 
 class CallsServerPlayer(ServerPlayer):

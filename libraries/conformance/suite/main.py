@@ -84,9 +84,10 @@ def select(options: argparse.Namespace) -> list[Conversation]:
 class Run:
     """Plays conversations. After a failure, it starts the driver again, so that one fault cannot cause others."""
 
-    def __init__(self, start: Callable[[], Player], required: set[str]) -> None:
+    def __init__(self, start: Callable[[list[str]], Player], required: set[str]) -> None:
         self.start, self.required = start, required
         self.player: Player | None = None
+        self.arguments: list[str] = []  # These follow the driver's command.
         self.reports: list[str] = []
         self.silences = 0
         self.total: Counter[str] = Counter()
@@ -104,7 +105,7 @@ class Run:
 
     def _working_player(self) -> Player:
         if not self.player:
-            self.player = self.start()
+            self.player = self.start(self.arguments)
             try:
                 self.player.greet()
             except Mismatch as mismatch:
@@ -116,6 +117,9 @@ class Run:
     def _play(self, conversation: Conversation) -> str:
         if self.silences >= SILENCES_MAX:
             return f"not played after {SILENCES_MAX} timeouts"
+        if conversation.serves or self.arguments:  # Such a class keeps a history, so each conversation needs a new process.
+            self.stop()
+            self.arguments = conversation.serves.split()
         player = self._working_player()
         if missing := set(conversation.needs) - player.abilities:
             return f"skipped without {min(missing)}"
@@ -167,7 +171,7 @@ def play_all(options: argparse.Namespace, conversations: list[Conversation]) -> 
     parent = None if len(tempfile.gettempdir().encode()) <= FOLDER_BYTES_MAX else "/tmp"
     with tempfile.TemporaryDirectory(prefix="zhit", dir=parent) as folder:
         kind = PLAYERS[options.role]
-        run = Run(lambda: kind(options.command, Path(folder), options.patience), set(options.require))
+        run = Run(lambda arguments: kind([*options.command, *arguments], Path(folder), options.patience), set(options.require))
         try:
             for name, group in itertools.groupby(conversations, lambda conversation: conversation.group):
                 run.play_group(name, list(group))

@@ -42,6 +42,7 @@ class Conversation:
     addresses: list[list[str]] = field(default_factory=list)
     repeat: int = 1
     only: str = ""  # The role, if the conversation does not test both roles of calls.
+    serves: str = ""  # The class that a server's driver must serve instead of its usual one.
     steps: list[Step] = field(default_factory=list)
 
     @property
@@ -91,6 +92,8 @@ def _read(path: Path) -> list[Conversation]:
             found[-1].addresses += [kinds.split() for kinds in value.split(" | ")]
         elif name == "only":
             found[-1].only = value
+        elif name == "serves":
+            found[-1].serves = value
         elif name == "repeat":
             found[-1].repeat = int(value)
         else:
@@ -140,7 +143,8 @@ def frames(words: Sequence[str]) -> bytes:
         elif kind == "raw":
             result.append(body(rest.pop(0)))
         elif len(kind) == 1:
-            payload = b"".join(int(rest.pop(0)).to_bytes(size, "big") for size in NUMBERS.get(kind, ()))
+            is_verdict = kind == "V" and rest and rest[0].isdigit()  # An empty V only announces one.
+            payload = b"".join(int(rest.pop(0)).to_bytes(size, "big") for size in NUMBERS.get("F" if is_verdict else kind, ()))
             payload += body(rest.pop(0)) if rest and is_body(rest[0]) else b""
             result.append(kind.encode() + len(payload).to_bytes(4, "big") + payload)
         else:

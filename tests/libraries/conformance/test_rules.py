@@ -5,8 +5,10 @@ import re
 import pytest
 from support import LIBRARIES, ROOT
 
+ONLY_FOR_CLIENTS = {"Lost Hits", "Servers", "Verdict"}
 
-@pytest.mark.parametrize(("role", "rules_of_others"), [("client", set()), ("server", {"Lost Hits", "Servers"})], ids=["client", "server"])
+
+@pytest.mark.parametrize(("role", "rules_of_others"), [("client", set()), ("server", ONLY_FOR_CLIENTS)], ids=["client", "server"])
 def test_each_rule_has_a_conversation_and_conversations_name_no_other_rule(monkeypatch, role, rules_of_others):
     monkeypatch.syspath_prepend(LIBRARIES / "conformance")
     from suite.notation import load
