@@ -59,6 +59,18 @@ static inline zhitm_object_ *zhitm_object_at_(const zhitm_objects_ *all, const z
     return all->buckets ? *zhitm_entry_of_(all, type, pointer) : NULL;
 }
 
+/** Whether an object has a destructor. Those of kept arguments and of the type `ignored` don't count. */
+static inline int zhitm_has_destructor_(const zhitm_objects_ *all, const zhit_type *ignored) {
+    for (size_t i = 0; all->count > 0 && i < (size_t)1 << all->bucket_bits; i++) {
+        for (const zhitm_object_ *object = all->buckets[i]; object; object = object->next) {
+            if (object->destroy && !object->is_memory && object->type != ignored) {
+                return 1;
+            }
+        }
+    }
+    return 0;
+}
+
 /** Grows the hash table, if needed, before an object is added. Returns 0 if memory runs out. */
 static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
     zhitm_object_ **old = all->buckets;

@@ -24,6 +24,15 @@ static inline void zhitm_add_ran_(zhit_call *call) {
     }
 }
 
+/** Returns the JSON that tells a caller with `ask_close` to send `close`, because that can fail. Otherwise, "". */
+static inline const char *zhitm_close_key_(const zhit_call *call) {
+    const zhitm_page_ *page = call->page;
+    int is_asked = zhitm_begins_(call->request[ZHITM_KEY_ASK_CLOSE_], 't') && !call->is_last && !call->steps;
+    int can_fail = is_asked && (page->close_error_name[0] ||
+                                zhitm_has_destructor_(&page->handles.objects, &page->service->generator_type));
+    return can_fail ? ",\"close\":true" : "";
+}
+
 static inline void zhitm_end_line_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
@@ -54,6 +63,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
         zhitm_add_plain_(line, ",\"done\":true");
     }
     zhitm_add_ran_(call);
+    zhitm_add_plain_(line, zhitm_close_key_(call));
     zhitm_check_utf8_(call);
     size_t values_end = line->length;
     zhitm_end_line_(call);
@@ -77,13 +87,15 @@ static inline void zhitm_end_results_(zhit_call *call) {
  * may also report a failure by returning false, a code or a message before its first byte.
  */
 static inline void zhitm_end_pieces_(zhit_call *call) {
-    static const char *const successes[] = {"null}\n", "true}\n", "0}\n"};
+    static const char *const successes[] = {"null", "true", "0"};
     if (!call->has_begun_pieces || call->has_sent_piece) {
         return;
     }
     const zhitm_buffer_ *line = &call->page->results;
     for (size_t i = 0; i < sizeof successes / sizeof *successes; i++) {
-        if (line->length == strlen(successes[i]) && memcmp(line->bytes, successes[i], line->length) == 0) {
+        char success[32];
+        int length = snprintf(success, sizeof success, "%s%s}\n", successes[i], zhitm_close_key_(call));
+        if (line->length == (size_t)length && memcmp(line->bytes, success, line->length) == 0) {
             zhitm_begin_piece_(call->hit, 0);
         }
     }
@@ -109,6 +121,7 @@ static inline void zhitm_write_error_(zhit_call *call) {
     zhitm_add_string_(line, "", call->page->error_message);
     zhitm_add_plain_(line, ",\"traceback\":\"\"}");
     zhitm_add_ran_(call);
+    zhitm_add_plain_(line, zhitm_close_key_(call));
     zhitm_add_plain_(line, "}\n");
     if (line->room == ZHITM_HAS_ROOM_) {
         zhitm_begin_reply_(call, line->length);
