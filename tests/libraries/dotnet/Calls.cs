@@ -44,7 +44,7 @@ internal static partial class Calls
             On(string.Join(",", words[2], words[2], words[2], words[0]), hit => Upper(hit, 300000));
             CutUploadsNeverCount(words[0]);
             CutUploadsNeverCount(words[1]);
-            OnlyCloseCommits(words[1]);
+            On(words[1], FailedOpenEndsTheHit);
             On(words[0], BytesAreNoNumbers, FloatsTravelRaw, DisposeEndsAStalledDownload);
             On(words[1], ClassesGetLists);
             SessionGetsTheLastReleases(words[0]);
@@ -233,40 +233,10 @@ internal static partial class Calls
         On(address, hit => Equal(Call<int>(hit, "digests"), before + 1));
     }
 
-    private static void CommitsWithoutOpen(string address, Action<Zhit> work)
+    private static void FailedOpenEndsTheHit(Zhit hit)
     {
-        On(address, hit => { work(hit); hit.Close(); hit.Close(); });
-        On(address, hit => Equal(Call<string>(hit, "last_event"), ": None"));
-    }
-
-    private static void SessionCommitsAtItsEnd(string address)
-    {
-        var first = new Zhit(address, ttl: "10m");
-        first.Open("session");
-        first.Close();
-        var last = new Zhit(address, hit: first.Key, wait: "30s");
-        Call<bool>(last, "is_list", 1);
-        last.Close();
-        On(address, hit => Equal(Call<string>(hit, "last_event"), "session: None"));
-    }
-
-    private static void OnlyCloseCommits(string address)
-    {
-        On(address, hit => hit.Open("a"));
-        On(address, hit => Equal(Call<string>(hit, "last_event"), "a: the Hit has ended without Close"));
-        On(address, hit => { hit.Open("b"); hit.Close(); });
-        On(address, hit => Equal(Call<string>(hit, "last_event"), "b: None"));
-        On(address, hit => { hit.Open("full"); Fails<Raised>("disk full", hit.Close); });
-        On(address, hit => hit.Open("full"));
-        On(address, hit => Call<bool>(hit, "is_list", 1));
-        On(address, hit => Equal(Call<string>(hit, "last_event").Contains("the caller disconnected"), true));
-        CommitsWithoutOpen(address, hit => Call<bool>(hit, "is_list", 1));
-        CommitsWithoutOpen(address, hit => Call<string>(hit, "digest", new Letters(9)));
-        CommitsWithoutOpen(address, hit => Fails<Raised>("no b", () => hit.Call("fail", "b", new Named("size", 3))));
-        CommitsWithoutOpen(address, hit => { Fails<Raised>("AttributeError", () => hit.Call("missing")); Call<bool>(hit, "is_list", 1); });
-        CommitsWithoutOpen(address, hit => Task.WaitAll(hit.CallAsync<bool>("is_list", 1), hit.CallAsync<bool>("is_list", 2)));
-        SessionCommitsAtItsEnd(address);
-        On(address, hit => { Fails<Raised>("TypeError", () => hit.Open(1, 2, 3)); Fails<Lost>("opened", () => hit.Call("point")); });
+        Fails<Raised>("TypeError", () => hit.Open(1, 2, 3));
+        Fails<Lost>("opened", () => hit.Call("point"));
     }
 
     private static void BytesAreNoNumbers(Zhit hit)

@@ -57,7 +57,6 @@ internal static class Safeguards
         "retry" => Retry(words[1], words[2]),
         "cancel" => Cancel(Unzipping([1])),
         "cancel-waiting" => Cancel(new byte[100_000]),
-        "commit" => Commit(words[1]),
         "destroy" => Destroy(words[1]),
         "enums" => Enums(words[1]),
         "finish" => Finish(words[1]),
@@ -112,22 +111,6 @@ internal static class Safeguards
         await cancel.CancelAsync();
         Console.WriteLine((await input.ReadToEndAsync()).Length + " more bytes");
         await Expect<OperationCanceledException>(() => call);
-    }
-
-    private static async Task Commit(string address)
-    {
-        foreach (var ending in new[] { "Close", "Dispose", "Close after Lost" })
-        {
-            var hit = new Zhit(address);
-            await hit.CallAsync("render", 1);
-            await Expect<NotSupportedException>(() => hit.CallAsync("receipt", new Zhit.Into(new MemoryStream(new byte[1]))));
-            if (ending == "Close after Lost")
-            {
-                await Expect<Zhit.Lost>(() => hit.CallAsync("render", 1));
-            }
-
-            Report(ending, ending == "Dispose" ? hit.Dispose : hit.Close);
-        }
     }
 
     private static async Task Destroy(string address)

@@ -19,7 +19,7 @@ internal static class Sessions
     {
         if (words.Length > 1)
         {
-            EndWithoutCall(words[0], words[1]);
+            End(words[0], words[1]);
             return;
         }
 
@@ -44,7 +44,8 @@ internal static class Sessions
             Report(() => other.Call("total", earlier));
         }
 
-        using (var last = new Zhit(words[0], "hit=" + first.Key))
+        var last = new Zhit(words[0], "hit=" + first.Key);
+        last.With(() =>
         {
             Report(() => last.Restore(text.Substring(1)));
             Report(() => last.Restore(text.Insert(33, "-")));
@@ -54,49 +55,40 @@ internal static class Sessions
             }
 
             Report(() => last.Call("total", last.Restore(text)));
-            last.Close();
-        }
+        });
 
-        using (var plain = new Zhit(words[0]))
-        {
-            Report(() => plain.Call<Zhit.Handle>("cart").Save());
-        }
+        var plain = new Zhit(words[0]);
+        Report(() => plain.With(() => plain.Call<Zhit.Handle>("cart").Save()));
     }
 
-    private static void EndWithoutCall(string address, string ending)
+    private static void End(string address, string ending)
     {
         var first = new Zhit(address, ttl: "10m");
-        var text = first.Call<Zhit.Handle>("cart").Save();
+        var text = first.Call<Zhit.Handle>(ending == "spoilt" ? "spoil" : "cart").Save();
         first.Close();
         using (var last = new Zhit(address, hit: first.Key, wait: "30s", timeout: ending == "timeout" ? "200ms" : null))
         {
             switch (ending)
             {
                 case "timeout":
-                    try
-                    {
-                        last.Call("stall");
-                    }
-                    catch (Zhit.Failed failed)
-                    {
-                        Console.WriteLine(failed.Code);
-                    }
-
-                    last.Close();
+                    Report(() => last.With(() => Stall(last)));
                     System.IO.File.WriteAllText("go", "");
                     break;
-                case "interface":
-                    last.As<IShop>();
+                case "empty":
+                    last.With(() => { });
                     break;
                 case "restore":
-                    last.Restore(text);
+                    last.With(() => last.Restore(text));
                     break;
                 case "list":
-                    last.WriteInterfaces("Shop.IShop");
+                    last.With(() => last.WriteInterfaces("Shop.IShop"));
                     break;
-                default:
-                    Report(last.Close);
-                    last.Call("note", "still open");
+                case "outside":
+                    Report(() => last.Restore(text).Call("put", 1, 0.5));
+                    break;
+                case "spoilt":
+                    last.Call("note", "last");
+                    Report(last.Dispose);
                     break;
             }
 
@@ -104,9 +96,19 @@ internal static class Sessions
             last.Close();
         }
 
-        using (var next = new Zhit(address))
+        var next = new Zhit(address);
+        next.With(() => next.Call("note", "next")); // It waits for the only slot.
+    }
+
+    private static void Stall(Zhit hit)
+    {
+        try
         {
-            next.Call("note", "next"); // It waits for the only slot.
+            hit.Call("stall");
+        }
+        catch (Zhit.Failed failed)
+        {
+            Console.WriteLine(failed.Code);
         }
     }
 
@@ -121,7 +123,7 @@ internal static class Sessions
         {
             Console.WriteLine("raised");
         }
-        catch (SystemException error)
+        catch (Exception error) when (error is SystemException || error is Zhit.Lost)
         {
             Console.WriteLine(error.Message.Split(';', '\n')[0]);
         }

@@ -1,4 +1,4 @@
-// The C++ server of test_later.py and test_sessions.py. Like their Python class, it records in the file "log" what has run.
+// The C++ server of test_later.py, test_sessions.py and test_commits.py. Like their Python class, it records in the file "log" what has run.
 
 #include "zhit.hpp"
 #include <cstdint>
@@ -13,6 +13,7 @@ struct Cart {
     double total = 0;
     ~Cart() { note("destroyed"); }
 };
+struct Journal {};
 } // namespace
 
 int main() {
@@ -32,6 +33,11 @@ int main() {
     });
     server.function("note(text)", [](const std::string &text) { note(text); });
     server.function("fail()", [] { throw std::runtime_error("sold out"); });
+    server.type<Journal>("Journal", [](Journal *journal) {
+        const std::unique_ptr<Journal> owner(journal);
+        throw std::runtime_error("disk full");
+    });
+    server.function("spoil()", [] { return std::make_unique<Journal>().release(); }, zhit::owned);
     server.function("crash()", [] { abort(); });
     server.function("stall()", [] {
         while (!std::ifstream("go")) {

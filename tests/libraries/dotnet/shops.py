@@ -1,4 +1,4 @@
-"""Starts the servers of test_later.py, and of the tests of sessions in .NET and PHP. Both record in the file "log" what has run."""
+"""Starts the servers of test_later.py, and of the tests of sessions and commits in .NET and PHP. They record in the file "log" what has run."""
 
 import fixtures
 import pytest
@@ -35,11 +35,24 @@ class Shop:
     def twice(self, numbers): return [2 * float(number) for number in numbers]
     def note(self, text): note(text)
     def fail(self): raise RuntimeError("sold out")
+    def size(self, stream): return len(stream.read())
+    def receipt(self): yield b"more than one byte"
     def crash(self): os._exit(1)
     def stall(self):
         while not os.path.exists("go"): time.sleep(0.01)
 
+class Journal(Shop):
+    def spoil(self): self.fault = "close"
+    def close(self):
+        if self.fault: raise OSError("disk full")
+
 def factory(): return Shop()
+"""
+
+PROGRAM = """
+while read -r line; do last=$line; echo noted; done
+[ "$last" != hang ] || exec sleep 600
+exit "$last"
 """
 
 
@@ -51,6 +64,16 @@ def serve(site, language, name="Shop"):
         class_worker(site, f"shop:{name}", "--slots", "1")
     else:
         site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/shop.cpp"))
+
+
+def serve_program(site):
+    """Starts a program that exits with the number in its last request, or hangs."""
+    site.worker("--slots", "1", "--framing", "lines", "--exit-wait", "60s", "--", "sh", "-c", PROGRAM)
+
+
+def assert_begin(lines, *beginnings):
+    assert [line[: len(start)] if line.startswith(start) else line for line, start in zip(lines, beginnings)] == list(beginnings)
+    assert len(lines) == len(beginnings)
 
 
 def log(site):

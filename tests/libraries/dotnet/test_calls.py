@@ -25,16 +25,8 @@ class Store(Sample):
     event = ""
     _arguments = "store"
 
-    def __init__(self, name=""):
-        self._name = name
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, kind, error, traceback):
-        if self._name == "full":
-            raise OSError("disk full")
-        Store.event = f"{self._name}: {error}"
+    def __init__(self):
+        pass
 
     def last_event(self):
         return Store.event

@@ -14,8 +14,6 @@ class Doc:
 
 class First:
     handles = (Doc,)
-    def __enter__(self): return self
-    def __exit__(self, *_): pass
     def load(self): return Doc()
     def render(self, page, dpi=72, spare=0): return f"{page} {dpi} {spare}"
     def scale(self, page, dpi, spare=0): return f"{page} {dpi} {spare}"
@@ -24,7 +22,6 @@ class First:
     def mix(self, values, array, colours): return f"{values[0]:g} {array[0]} {colours[0]!r}"
     def note(self, text): return text
     def crash(self): os._exit(1)
-    def receipt(self): yield b"more than one byte"
 
 class NextDoc:
     def crop(self, height, width): return height - width
@@ -70,10 +67,6 @@ def test_cancelling_an_upload_does_not_wait_for_a_slot(site):
 
 def test_a_large_first_request_that_is_cancelled_before_its_slot_is_never_sent(site):
     assert run(site, "cancel-waiting") == ["0 more bytes"]
-
-
-def test_close_throws_if_an_error_of_the_caller_prevented_the_commit(site):
-    assert run(site, "commit", serve(site, "python")) == ["Close: Lost", "Dispose: returned", "Close after Lost: returned"]
 
 
 @pytest.mark.needs("c++")

@@ -35,22 +35,37 @@ def test_a_saved_handle_works_only_in_its_session(site, language, runtime):
     assert log(site)[0] == ("committed" if language == "python" else "destroyed")
 
 
-@pytest.mark.parametrize("ending", ["interface", "restore", "list"])
+def end(site, ending):
+    return site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), ending)
+
+
+@pytest.mark.parametrize("ending", ["empty", "restore", "list"])
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_close_commits_a_session_without_a_last_call(site, language, ending):
+def test_a_block_commits_a_session_without_a_last_call(site, language, ending):
     serve(site, language)
-    site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), ending)
+    end(site, ending)
     assert log(site)[:2] == ["committed" if language == "python" else "destroyed", "next"]
 
 
-def test_close_keeps_a_session_whose_server_may_take_raw_requests(site):
+def test_closing_a_session_without_a_call_rolls_back_quietly(site):
     serve(site, "python")
-    printed = site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), "nothing")
-    assert printed.startswith("cannot close this session: ")
-    assert log(site)[:3] == ["still open", "committed", "next"]
-
-
-def test_close_does_not_wait_for_a_first_call_that_has_timed_out(site):
-    serve(site, "python")
-    assert site.run(*fixtures.dotnet("Sessions"), site.listener("--wait", "30s"), "timeout") == "124\n"
+    assert end(site, "nothing") == ""
     assert log(site)[:2] == ["rolled back", "next"]
+
+
+def test_a_restored_handle_is_refused_outside_a_block(site):
+    serve(site, "python")
+    assert end(site, "outside").startswith("cannot use a class with __exit__ outside hit.With")
+    assert log(site)[:2] == ["rolled back", "next"]
+
+
+def test_a_block_does_not_wait_for_a_first_call_that_has_timed_out(site):
+    serve(site, "python")
+    assert end(site, "timeout").startswith("124\ncannot commit: the last call timed out")
+    assert log(site)[:2] == ["rolled back", "next"]
+
+
+@pytest.mark.needs("c++")
+def test_the_last_hit_reports_the_destructor_of_an_earlier_handle(site):
+    serve(site, "c++")
+    assert end(site, "spoilt") == "raised\n"

@@ -57,7 +57,7 @@ internal static class CallsDriver
         {
             return $"failed {(uint)error.Code} {Hex(error.Reason)}";
         }
-        catch (Exception error) when (error is Zhit.ZhitException or IOException or InvalidDataException)
+        catch (Exception error) when (error is Zhit.ZhitException or IOException or InvalidDataException or InvalidOperationException)
         {
             return $"error {Hex(error.Message)}";
         }
@@ -65,9 +65,8 @@ internal static class CallsDriver
 
     private static async Task<string> RunAsync(string[] words) => words[0] switch
     {
-        "abilities" => "abilities ndarray stream pieces columns failure-raises unopened-commits",
-        "open" when words[^1] == "without-open" => Connect(words[1]),
-        "open" => await OpenAsync(words[1], words.Length > 2 ? ["a", new Zhit.Named("size", 2)] : []),
+        "abilities" => "abilities ndarray stream pieces columns no-block sessions no-open",
+        "open" => await OpenAsync(Text(words[1]), words[2..]),
         "send" => Word(await CallAsync<bool>("is_sample", words[1], new Zhit.Named("value", Samples[words[1]]))),
         "fetch" => Word(AreSame(await FetchAsync(words[1]), Samples[words[1]])),
         "relay" => await RelayAsync(),
@@ -76,20 +75,25 @@ internal static class CallsDriver
         "items" => $"items {string.Join(' ', await CountAsync())}",
         "upload" => $"text {Hex(await CallAsync<string>("digest", Pattern(Number(words[1]))))}",
         "download" => await DownloadAsync(Number(words[1])),
+        "restore" => $"text {Hex(await NameAsync(s_hit.Restore(Text(words[1]))))}",
         "close" => await CloseAsync(),
-        "abandon" => await AbandonAsync(),
-        _ => throw new InvalidOperationException($"unknown command {words[0]}"),
+        _ => throw new NotSupportedException($"unknown command {words[0]}"),
     };
 
-    private static string Connect(string address)
+    private static async Task<string> OpenAsync(string address, string[] words)
     {
-        s_hit = new Zhit(Encoding.UTF8.GetString(Convert.FromHexString(address)));
-        return "ok";
-    }
+        object[] arguments = words.Contains("with-arguments") ? ["a", new Zhit.Named("size", 2)] : [];
+        s_hit = new Zhit(address, ttl: words.Contains("with-ttl") ? "1m" : null, hit: words.Contains("resumed") ? "key" : null);
+        if (words.Contains("in-block"))
+        {
+            return await WithAsync(arguments);
+        }
 
-    private static async Task<string> OpenAsync(string address, object[] arguments)
-    {
-        Connect(address);
+        if (words.Contains("without-open") || words.Contains("resumed"))
+        {
+            return "ok";
+        }
+
         if (s_isAsync)
         {
             await s_hit.OpenAsync(arguments);
@@ -97,6 +101,30 @@ internal static class CallsDriver
         else
         {
             s_hit.Open(arguments);
+        }
+
+        return "ok";
+    }
+
+    // Its result answers the command that ends the block.
+    private static async Task<string> WithAsync(object[] arguments)
+    {
+        try
+        {
+            return s_isAsync ? await s_hit.WithAsync(BlockAsync, arguments) : s_hit.With(() => BlockAsync().GetAwaiter().GetResult(), arguments);
+        }
+        catch (AbandonedException)
+        {
+            return "ok";
+        }
+    }
+
+    private static async Task<string> BlockAsync()
+    {
+        Console.WriteLine("ok");
+        while (Console.ReadLine() is string line and not "close")
+        {
+            Console.WriteLine(line == "abandon" ? throw new AbandonedException() : await AnswerAsync(line.Split(' ')));
         }
 
         return "ok";
@@ -117,8 +145,10 @@ internal static class CallsDriver
     private static async Task<string> NameTwiceAsync()
     {
         using var thing = await CallAsync<Zhit.Handle>("make", "a");
-        return (s_isAsync ? await thing.CallAsync<string>("name") : thing.Call<string>("name")) + await CallAsync<string>("name_of", thing);
+        return await NameAsync(thing) + await CallAsync<string>("name_of", thing);
     }
+
+    private static async Task<string> NameAsync(Zhit.Handle thing) => s_isAsync ? await thing.CallAsync<string>("name") : thing.Call<string>("name");
 
     private static async Task<List<int>> CountAsync()
     {
@@ -163,17 +193,6 @@ internal static class CallsDriver
         return "ok";
     }
 
-    private static async Task<string> AbandonAsync()
-    {
-        if (s_isAsync)
-        {
-            await s_hit.DisposeAsync();
-        }
-
-        s_hit.Dispose();
-        return "ok";
-    }
-
     private static bool AreSame(object got, object expected) => (got, expected) switch
     {
         (double one, double other) => BitConverter.DoubleToInt64Bits(one) == BitConverter.DoubleToInt64Bits(other),
@@ -195,5 +214,9 @@ internal static class CallsDriver
 
     private static string Word(bool truth) => truth ? "true" : "false";
 
+    private static string Text(string hex) => Encoding.UTF8.GetString(Convert.FromHexString(hex));
+
     private static string Hex(string text) => text.Length == 0 ? "-" : Convert.ToHexString(Encoding.UTF8.GetBytes(text)).ToLowerInvariant();
+
+    private sealed class AbandonedException : Exception;
 }

@@ -60,7 +60,7 @@ internal static class Driver
         using var cancel = new CancellationTokenSource();
         return words[0] switch
         {
-            "abilities" => "abilities tls progress cancel trickle keep announce",
+            "abilities" => "abilities tls progress cancel trickle keep announce verdict",
             "open" => Open(Text(words[1]), words.Skip(2).Select(word => word.Split('=')).ToDictionary(pair => pair[0], pair => pair[1])),
             "ask" => $"reply {Hex(await AskAsync(Bytes(words[1]), null, default))}",
             "watch" => $"reply {Hex(await AskAsync(Bytes(words[1]), new Reporter(Print), default))}",

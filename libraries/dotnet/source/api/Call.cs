@@ -7,6 +7,7 @@
 /// <returns>The result. Integers are <see cref="long"/>, and several results make a list.</returns>
 /// <exception cref="Raised">The method has failed, or has refused its arguments. The Hit goes on.</exception>
 /// <exception cref="ArgumentException">An argument cannot be sent. Nothing ran.</exception>
+/// <exception cref="InvalidOperationException">The class has <c>__exit__</c> but no <c>close</c>, and so needs <see cref="With{T}"/>.</exception>
 /// <exception cref="InvalidDataException">The reply does not have the format of calls.</exception>
 /// <remarks>It also has the errors of <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</remarks>
 public object Call(string method, params object[] arguments)
@@ -44,12 +45,10 @@ public Task<T> CallAsync<T>(string method, params object[] arguments)
     return CallMethodAsync<T>(null, method, arguments, true);
 }
 
-/// <summary>
-/// Creates this Hit's instance of a Python class. Call it before the first method if the class takes arguments, or if you need to
-/// wait for its <c>close</c> to finish.
-/// </summary>
+/// <summary>Creates this Hit's instance of a Python class. Call it before the first method if the class takes arguments.</summary>
 /// <param name="arguments">As for <see cref="Call(string, object[])"/>, but without streams.</param>
 /// <exception cref="Raised">The class has refused. This ends the Hit, like every other error of this request.</exception>
+/// <exception cref="InvalidOperationException">The class has <c>__exit__</c> but no <c>close</c>, and so needs <see cref="With{T}"/>.</exception>
 public void Open(params object[] arguments)
 {
     OpenInstanceAsync(arguments, false).GetAwaiter().GetResult();

@@ -10,7 +10,6 @@
 public T As<T>()
     where T : class
 {
-    _usesMethods = true;
     return Proxy.Create<T>(new Remote(this, null));
 }
 

@@ -24,6 +24,11 @@ private sealed class Turn : IDisposable
         }
     }
 
+    public bool TryTake()
+    {
+        return IsHeld = IsHeld || _hit._turn.Wait(0);
+    }
+
     public void OnSent()
     {
         Released = Array.Empty<long>();

@@ -7,8 +7,7 @@ private static ArgumentException AsynchronousBlock()
 private static TBlock Synchronous<TBlock>(TBlock block)
     where TBlock : class
 {
-    var parts = ((Delegate)(object)NotNull(block, "block")).GetInvocationList();
-    if (Array.Exists(parts, part => part.Method.IsDefined(typeof(AsyncStateMachineAttribute), false)))
+    if (IsAsynchronous((Delegate)(object)NotNull(block, "block")))
     {
         throw AsynchronousBlock();
     }
@@ -16,9 +15,14 @@ private static TBlock Synchronous<TBlock>(TBlock block)
     return block;
 }
 
-private static bool IsTask(object value)
+private static bool IsAsynchronous(Delegate block)
 {
-    return value is Task || (value is ValueType && value.GetType().FullName.StartsWith("System.Threading.Tasks.ValueTask", StringComparison.Ordinal));
+    return Array.Exists(block.GetInvocationList(), part => part.Method.IsDefined(typeof(AsyncStateMachineAttribute), false));
+}
+
+private static bool IsTask(Type type)
+{
+    return typeof(Task).IsAssignableFrom(type) || (type.IsValueType && type.FullName.StartsWith("System.Threading.Tasks.ValueTask", StringComparison.Ordinal));
 }
 
 private static Func<Placeholder, object> WithResult(Action<Placeholder> block)
@@ -43,7 +47,7 @@ private async Task<T> RunBlockAsync<T>(Func<Placeholder, T> block, object[] argu
     {
         var result = block(calls.Open(arguments));
         calls.Seal();
-        if (IsTask(result))
+        if (result != null && IsTask(result.GetType()))
         {
             throw AsynchronousBlock();
         }

@@ -48,7 +48,7 @@ internal sealed class Remote
     {
         if (Handle == null)
         {
-            return Hit.EndAsync(false, isAsync);
+            return Hit.EndAsync(Ending.Dispose, isAsync);
         }
 
         Handle.Dispose();
