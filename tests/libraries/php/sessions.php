@@ -37,17 +37,17 @@ $shop->restore($text)->release();
 thrown(InvalidArgumentException::class, 'after its release()', fn () => $cart->call('put', 1, 1.0));
 $shop->close();
 
-$shop = Instance::open(new Hit($argv[1], hit: $hit->key));
-thrown(Raised::class, '', fn () => $shop->call('total', $shop->restore($text)));
-$shop->close();
+Instance::with(new Hit($argv[1], hit: $hit->key), function (Instance $shop) use ($text): void {
+    thrown(Raised::class, '', fn () => $shop->call('total', $shop->restore($text)));
+});
 echo file_get_contents('log');
 
-foreach ([null, 600] as $ttl) {
-    $other = Instance::open(new Hit($argv[1], ttl: $ttl));
+$refuse = function (Instance $other) use ($text, $earlier): void {
     thrown(InvalidArgumentException::class, 'belongs to another Hit', fn () => $other->restore($text));
     thrown(InvalidArgumentException::class, 'another instance owns it', fn () => $other->call('total', $earlier));
-    if ($ttl === null) {
-        thrown(LogicException::class, 'start a session', fn () => $other->call('cart')->save());
-    }
-    $other->close();
-}
+};
+Instance::with($argv[1], function (Instance $other) use ($refuse): void {
+    $refuse($other);
+    thrown(LogicException::class, 'start a session', fn () => $other->call('cart')->save());
+});
+$refuse(Instance::open(new Hit($argv[1], ttl: 600)));

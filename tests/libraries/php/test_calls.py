@@ -45,6 +45,6 @@ def test_a_large_result_is_in_memory_only_once(site):
 
 
 @pytest.mark.parametrize("language", shops.LANGUAGES)
-def test_a_saved_handle_lasts_until_it_is_released_and_only_the_last_close_commits(site, language):
+def test_a_saved_handle_lasts_until_it_is_released_and_only_the_last_block_commits(site, language):
     shops.serve(site, language)
     assert run(site, "sessions.php").split() == (["committed"] if language == "python" else ["destroyed"] * 2)

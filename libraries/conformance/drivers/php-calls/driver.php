@@ -6,6 +6,7 @@ declare(strict_types=1);
 
 use Zhit\Bytes;
 use Zhit\Failed;
+use Zhit\Hit;
 use Zhit\Instance;
 use Zhit\Raised;
 
@@ -30,15 +31,39 @@ function toHex(string $text): string
     return bin2hex($text) ?: '-';
 }
 
-function run(string $command, string $word = '', string $withArguments = ''): string
+/** Runs the commands up to the end of the block. Its result answers the command that ends it. */
+function block(Instance $instance): string
 {
-    static $instance;
+    echo "ok\n";
+    while (($line = fgets(STDIN)) !== false && $line !== "close\n") {
+        echo $line === "abandon\n" ? throw new DomainException() : answer($instance, $line), "\n";
+    }
+    return 'ok';
+}
+
+function open(?Instance &$instance, string $address, string ...$words): string
+{
+    $has = fn (string $word): bool => in_array($word, $words, true);
+    $hit = new Hit($address, ttl: $has('with-ttl') ? 60 : null, hit: $has('resumed') ? 'key' : null);
+    $arguments = $has('with-arguments') ? ['a', 'size' => 2] : [];
+    if (!$has('in-block')) {
+        $instance = Instance::open($hit, ...$arguments);
+        return 'ok';
+    }
+    try {
+        return Instance::with($hit, 'block', ...$arguments);
+    } catch (DomainException) {
+        return 'ok';
+    }
+}
+
+function run(?Instance &$instance, string $command, string $word = '', string ...$words): string
+{
     switch ($command) {
         case 'abilities':
-            return 'abilities list drop';
+            return 'abilities list no-block sessions';
         case 'open':
-            $instance = $withArguments ? Instance::open(hex2bin($word), 'a', size: 2) : Instance::open(hex2bin($word));
-            return 'ok';
+            return open($instance, hex2bin($word), ...$words);
         case 'send':
             $value = $word === 'bytes' ? array_map(fn ($data) => new Bytes($data), sample($word)) : sample($word);
             return json_encode($instance->call('is_sample', $word, value: $value));
@@ -56,9 +81,8 @@ function run(string $command, string $word = '', string $withArguments = ''): st
             return implode(' ', ['items', ...$instance->call('count', 2)]);
         case 'signatures':
             return 'text ' . toHex(implode(';', $instance->signatures()));
-        case 'drop':
-            $instance = null;
-            return 'ok';
+        case 'restore':
+            return 'text ' . toHex($instance->restore(hex2bin($word))->call('name'));
         case 'close':
             $instance?->close();
             return 'ok';
@@ -66,18 +90,24 @@ function run(string $command, string $word = '', string $withArguments = ''): st
     throw new LogicException("unknown command $command");
 }
 
+function answer(?Instance &$instance, string $line): string
+{
+    try {
+        return run($instance, ...explode(' ', trim($line)));
+    } catch (Raised $error) {
+        return "raised $error->type " . toHex($error->traceback);
+    } catch (Failed $error) {
+        return "failed $error->code " . toHex($error->reason);
+    } catch (Exception $error) {
+        return 'error ' . toHex($error->getMessage());
+    }
+}
+
 setlocale(LC_ALL, '');
 
 // A warning must not pass as a refusal.
 set_error_handler(fn (int $level, string $message) => exit("warning $message\n"));
+$instance = null;
 while (($line = fgets(STDIN)) !== false) {
-    try {
-        echo run(...explode(' ', trim($line))), "\n";
-    } catch (Raised $error) {
-        echo "raised $error->type ", toHex($error->traceback), "\n";
-    } catch (Failed $error) {
-        echo "failed $error->code ", toHex($error->reason), "\n";
-    } catch (Exception $error) {
-        echo 'error ', toHex($error->getMessage()), "\n";
-    }
+    echo answer($instance, $line), "\n";
 }

@@ -77,7 +77,7 @@ function run(?Hit &$hit, string $command, string ...$words): string
         return 'ok';
     }
     return match ($command) {
-        'abilities' => 'abilities trickle announce' . (extension_loaded('openssl') ? ' tls' : ''),
+        'abilities' => 'abilities trickle announce verdict' . (extension_loaded('openssl') ? ' tls' : ''),
         'ask' => 'reply ' . toHex($hit->ask(fromHex($words[0]))),
         'large' => sum([$hit->ask(pattern(0, (int) $words[0]))]),
         'stream' => sum($hit->stream(pieces((int) $words[0], (int) $words[1]))),
