@@ -207,7 +207,7 @@ export declare class Hit {
      */
     constructor(addresses: string, options?: HitOptions | null);
     /**
-     * Opens a Hit, passes it to `work`, and closes it, even if `work` throws.
+     * Opens a Hit, passes it to `work`, and closes it. An exception of `work` passes unchanged.
      *
      * @template T
      * @param {string} addresses
@@ -238,9 +238,11 @@ export declare class Hit {
      */
     stream(request: Bytes | Pieces | WebBody, options?: AskOptions): AsyncGenerator<Buffer, void, void>;
     /**
-     * Ends the Hit, unless it has a `ttl`. Calls that have not ended throw `Lost`.
+     * Ends the Hit, unless it has a `ttl`. Calls that have not ended throw `Lost`. If a program serves only this Hit, it
+     * waits for the program's exit, unless the last request failed. A second call waits for the first, and never rejects.
      *
-     * @returns {Promise<void>} Never rejects.
+     * @returns {Promise<void>}
+     * @throws {Failed | Lost} If the program failed at its exit, or may have.
      */
     close(): Promise<void>;
     /** Closes the Hit at the end of a block with `await using`. */
@@ -302,8 +304,9 @@ export declare class Instance {
      */
     private constructor();
     /**
-     * Creates the instance. If that fails, closes the Hit. A class that has `__exit__` but no `close` needs `with` instead.
-     * If the Hit resumes a session, pass no arguments: it gets the instance that the session already has.
+     * Creates the instance. If that fails, closes the Hit. If the Hit resumes a session, pass no arguments: it gets the
+     * instance that the session already has. A class that has `__exit__` but no `close` needs `with` instead, except on a
+     * Hit with `ttl`.
      *
      * @param {Hit | string} hit A new Hit, or the addresses for one.
      * @param {readonly unknown[]} [args] The positional arguments of the class.
@@ -315,7 +318,7 @@ export declare class Instance {
     static open(hit: Hit | string, args?: readonly unknown[], kwargs?: NamedArguments, options?: AskOptions): Promise<Instance>;
     /**
      * Creates the instance, passes it to `work`, and closes it, like Python's `with`. If the class has `__exit__`, a normal
-     * end commits or throws. An exception rolls back, and passes unchanged.
+     * end commits or throws. An exception rolls back, and passes unchanged. It resumes a session as `open` does.
      *
      * @template T
      * @param {Hit | string} hit A new Hit, or the addresses for one.

@@ -30,7 +30,7 @@ final class Endings {
             aNormalEndThatCannotCommitThrows();
             aCallThatStillRunsPreventsTheCommit();
             aClassWithExitNeedsWith();
-            aSessionNeverCommits();
+            onlyTheLastHitOfASessionMayUseWith();
         } else {
             closeWaitsForDestructors();
         }
@@ -88,24 +88,26 @@ final class Endings {
     }
 
     private static void aClassWithExitNeedsWith() throws Exception {
-        for (Step first : List.<Step>of(Zhit::open, hit -> hit.call("name"))) {
-            try (var hit = Zhit.connect(address)) {
-                assert thrown(IllegalStateException.class, hit, first).getMessage().contains("hit.with");
-                expect("Lost");
-                Retries.thrown(Zhit.Lost.class, () -> hit.call("name"));
-            }
+        isRefused(Zhit::open, "Lost");
+        isRefused(hit -> hit.call("name"), "commit"); // It creates no instance, so the last __exit__ is still that of `expect`.
+    }
+
+    private static void isRefused(Step first, String outcome) throws Exception {
+        try (var hit = Zhit.connect(address)) {
+            assert thrown(IllegalStateException.class, hit, first).getMessage().contains("hit.with");
+            expect(outcome);
+            Retries.thrown(Zhit.Lost.class, () -> hit.call("name"));
         }
     }
 
-    private static void aSessionNeverCommits() throws Exception {
+    private static void onlyTheLastHitOfASessionMayUseWith() throws Exception {
         String key;
         try (var hit = Zhit.builder(address).ttl("10m").connect().open("tea")) {
             key = hit.key;
         }
-        try (var hit = Zhit.builder(address).hit(key).connect()) {
-            assert hit.call("name").equals("tea");
-        }
-        expect("Lost");
+        Zhit last = Zhit.builder(address).hit(key).connect();
+        assert last.with(() -> last.call("name")).equals("tea");
+        expect("commit");
         Zhit session = Zhit.builder(address).ttl("10m").connect();
         Retries.thrown(IllegalStateException.class, () -> session.with(() -> 1));
         Zhit.builder(address).hit(session.key).connect().close();

@@ -72,7 +72,7 @@ for (const [end, outcome] of [
   [(resume) => Instance.with(resume(), [], {}, name), "commit"],
   [(resume) => assert.rejects(Instance.with(resume(), [], {}, fail), RangeError), "RuntimeError"],
   [(resume) => Instance.with(resume(), [], {}, () => {}), "commit"],
-  [(resume) => Instance.open(resume()).then((open) => name(open).then(() => open.close())), "RuntimeError"],
+  [(resume) => Instance.open(resume()).then((open) => assert.rejects(name(open), /Instance\.with/)), "Lost"],
   [(resume) => Instance.with(resume({ ttl }), [], {}, name).then(() => resume().close()), "commit"],
   [(resume) => Instance.open(resume()).then((open) => open.close()), "RuntimeError"],
 ]) {

@@ -51,9 +51,9 @@ final class CallsDriver {
     private String run(String[] words) throws IOException {
         switch (words[0]) {
             case "abilities":
-                return "abilities ndarray stream pieces columns failure-raises with-only unopened-refuses";
+                return "abilities ndarray stream pieces columns no-block sessions no-open";
             case "open":
-                open(Driver.text(words[1]), words.length > 2 ? words[2] : "");
+                open(Driver.text(words[1]), List.of(words).subList(2, words.length));
                 return "ok";
             case "send":
                 return hit.call(boolean.class, "is_sample", words[1], Zhit.named("value", SAMPLES.get(words[1]))).toString();
@@ -66,6 +66,8 @@ final class CallsDriver {
                 return "text " + Driver.hex(hit.call(String.class, words[1], "b", Zhit.named("size", 3)));
             case "handle":
                 return "text " + Driver.hex(useHandle());
+            case "restore":
+                return "text " + Driver.hex(hit.restore(Driver.text(words[1])).call(String.class, "name"));
             case "items":
                 return items();
             case "upload":
@@ -84,14 +86,13 @@ final class CallsDriver {
         }
     }
 
-    private void open(String address, String how) throws IOException {
-        hit = Zhit.connect(address);
-        if (how.equals("with-arguments")) {
-            hit.open("a", Zhit.named("size", 2));
-        } else if (how.equals("in-block")) {
-            hit.with(this::runBlock);
-        } else if (!how.equals("without-open")) {
-            hit.open();
+    private void open(String address, List<String> how) throws IOException {
+        hit = Zhit.builder(address).ttl(how.contains("with-ttl") ? "1m" : null).hit(how.contains("resumed") ? "key" : null).connect();
+        Object[] args = how.contains("with-arguments") ? new Object[] {"a", Zhit.named("size", 2)} : new Object[0];
+        if (how.contains("in-block")) {
+            hit.with(this::runBlock, args);
+        } else if (!how.contains("without-open") && !how.contains("resumed")) {
+            hit.open(args);
         }
     }
 

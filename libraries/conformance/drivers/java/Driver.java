@@ -41,7 +41,7 @@ final class Driver {
         var sum = new Sum();
         switch (words[0]) {
             case "abilities":
-                return "abilities tls progress cancel trickle keep announce";
+                return "abilities tls progress cancel trickle keep announce verdict";
             case "open":
                 hit = open(words);
                 return "ok";

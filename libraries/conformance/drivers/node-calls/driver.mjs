@@ -21,13 +21,13 @@ const PERIOD = 251;
 const ADLER_MODULUS = 65521;
 
 const toHex = (text) => Buffer.from(text).toString("hex") || "-";
-let hit;
+const fromHex = (hex) => Buffer.from(hex, "hex").toString();
 let instance;
 let block; // While `Instance.with` runs: the functions that end its work, and the promise of its outcome.
 
-function enterBlock() {
+function enterBlock(hit, args, kwargs) {
   return new Promise((onOpen, onError) => {
-    const outcome = Instance.with(hit, [], {}, (opened) => {
+    const outcome = Instance.with(hit, args, kwargs, (opened) => {
       onOpen(opened);
       return new Promise((succeed, fail) => (block = { succeed, fail, outcome }));
     });
@@ -46,11 +46,16 @@ async function leaveBlock(error) {
 }
 
 const commands = {
-  abilities: () => "abilities ndarray list stream pieces failure-raises with-only drop",
-  async open(hex, how) {
-    hit = new Hit(Buffer.from(hex, "hex").toString());
-    if (how === "in-block") instance = await enterBlock();
-    else instance = await (how ? Instance.open(hit, ["a"], { size: 2 }) : Instance.connect(hit));
+  abilities: () => "abilities ndarray list stream pieces no-block sessions",
+  async open(hex, ...how) {
+    const hit = new Hit(fromHex(hex), {
+      ttl: how.includes("with-ttl") ? "1m" : undefined,
+      hit: how.includes("resumed") ? "key" : undefined,
+    });
+    const [args, kwargs] = how.includes("with-arguments") ? [["a"], { size: 2 }] : [[], {}];
+    instance = undefined;
+    if (how.includes("in-block")) instance = await enterBlock(hit, args, kwargs);
+    else instance = await (args.length > 0 ? Instance.open(hit, args, kwargs) : Instance.connect(hit));
     return "ok";
   },
   send: (name) => instance.call("is_sample", [name], { value: SAMPLES[name] }),
@@ -64,6 +69,7 @@ const commands = {
     const thing = await instance.call("make", ["a"]);
     return `text ${toHex((await thing.call("name")) + (await instance.call("name_of", [thing])))}`;
   },
+  restore: async (hex) => `text ${toHex(await instance.restore(fromHex(hex)).call("name"))}`,
   async items() {
     let line = "items";
     for await (const item of await instance.call("count", [2])) line += ` ${item}`;
@@ -88,10 +94,6 @@ const commands = {
   },
   signatures: async () => `text ${toHex((await instance.signatures()).join(";"))}`,
   abandon: () => leaveBlock(new Error("abandoned")),
-  async drop() {
-    await hit.close();
-    return commands.abandon();
-  },
   async close() {
     if (block) return leaveBlock();
     await instance?.close();

@@ -52,7 +52,7 @@ let hit;
 const ask = async (request, options) => `reply ${toHex(await hit.ask(fromHex(request), options))}`;
 
 const commands = {
-  abilities: () => "abilities tls progress cancel trickle keep announce",
+  abilities: () => "abilities tls progress cancel trickle keep announce verdict",
   open(addresses, ...words) {
     hit = new Hit(String(fromHex(addresses)), Object.fromEntries(words.map(option)));
     return "ok";
@@ -84,4 +84,4 @@ for await (const line of readline.createInterface({ input: process.stdin })) {
     console.log(describe(error));
   }
 }
-await hit?.close();
+await hit?.close().catch(() => {}); // Nobody reads an answer any more.

@@ -7,7 +7,7 @@
  * @throws IllegalStateException if the class has {@code __exit__} but no {@code close}, and so needs {@link #with(Work, Object...) with}
  */
 public Zhit open(Object... args) throws IOException {
-    mustAskForExit = false;
+    mustAskForEnding &= endsSession; // A C server may still hold objects of earlier web requests.
     try {
         mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
         return this;
@@ -20,7 +20,8 @@ public Zhit open(Object... args) throws IOException {
 
 /**
  * Opens the instance, runs your code and closes the Hit, like Python's {@code with}. If the class has {@code __exit__}, a normal end
- * commits or throws. An exception rolls back, and passes unchanged.
+ * commits or throws. An exception rolls back, and passes unchanged. In a session's last web request, pass no arguments: the block then
+ * continues with the session's instance.
  *
  * @param <T> the type of the result
  * @param <E> the checked exception of {@code work}
@@ -28,28 +29,31 @@ public Zhit open(Object... args) throws IOException {
  * @param args the arguments of the class, as for {@link #open}
  * @return the result of {@code work}
  * @throws E if {@code work} throws it
- * @throws Lost if the Hit ended before it could commit, or if its last call timed out or is still running
+ * @throws Lost if the Hit ended before it could commit, or if its last call timed out, was cancelled or is still running
  * @throws IOException as for {@link #open} and {@link #close}
- * @throws IllegalStateException if the class has {@code __exit__} and the Hit has a {@code ttl}, because a session never commits
+ * @throws IllegalStateException if the class has {@code __exit__} and the Hit has a {@code ttl}, because only the last web request commits
  */
 public <T, E extends Exception> T with(Work<T, E> work, Object... args) throws E, IOException {
     Objects.requireNonNull(work, "work");
-    seesExceptions = true;
+    isInBlock = true;
     T result;
     try {
-        open(args);
+        if (!endsSession || !new Arguments("open", args).isEmpty()) {
+            open(args);
+        }
         if (hasExit && keepsSession) {
-            throw new IllegalStateException("cannot use with in a session: __exit__ would never commit; call open, and commit in a method");
+            throw new IllegalStateException("cannot use with on a Hit with ttl: __exit__ would not run at the end of the block; "
+                    + "call open, and use with in the session's last web request");
         }
         result = work.run();
-        if (hasExit) {
+        if (mayHaveExit()) {
             commit();
         }
     } catch (Throwable error) {
         closeAfterError();
         throw error;
     }
-    close();
+    end(Leaving.NORMALLY);
     return result;
 }
 

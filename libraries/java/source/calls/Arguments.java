@@ -16,6 +16,10 @@ private static final class Arguments {
         }
     }
 
+    boolean isEmpty() {
+        return positional.isEmpty() && named.isEmpty();
+    }
+
     private void sort(Object argument) {
         Object value = argument instanceof Named ? ((Named) argument).value : argument;
         if (value instanceof InputStream) {

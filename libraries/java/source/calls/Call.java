@@ -5,7 +5,7 @@ private final class Call {
     private InputStream stream;
     private Into into;
     private Control control;
-    private boolean asksForExit;
+    private boolean asksForEnding;
 
     Call(String action, Long object) {
         isOpen = action.equals("open");
@@ -22,11 +22,21 @@ private final class Call {
 
     Reply request(Class<?> type, String method, Object[] args) throws IOException {
         encoder.key("method").quote(Objects.requireNonNull(method, "method"));
-        asksForExit = mustAskForExit;
-        if (asksForExit) {
-            encoder.key("ask_exit").value(true, 0);
+        if (mustAskForEnding) {
+            askForEnding();
         }
         return with(method, args).run(type);
+    }
+
+    private void askForEnding() {
+        asksForEnding = true;
+        encoder.key("ask_exit").value(true, 0);
+        if (!keepsSession) {
+            encoder.key("ask_close").value(true, 0);
+            if (!isInBlock) {
+                encoder.key("outside_block").value(true, 0);
+            }
+        }
     }
 
     Call with(String method, Object[] args) throws IOException {
@@ -92,10 +102,15 @@ private final class Call {
             throw error;
         }
         if (reply.isSet("exit")) {
-            onExit(isOpen);
+            onExit();
         }
-        if (asksForExit && (hasExit || reply.hasValue())) { // After an error, the instance may not exist yet.
-            mustAskForExit = false;
+        if (asksForEnding) {
+            if (reply.isSet("close")) {
+                hasCleanup = true;
+            }
+            if (hasExit || reply.isSet("close") || reply.hasValue()) { // After any other error, the instance may not exist yet.
+                mustAskForEnding = false;
+            }
         }
         return reply;
     }
