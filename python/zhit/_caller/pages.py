@@ -59,7 +59,8 @@ class Page(Generic[T]):
     def cancel(self) -> None:
         """Asks the server to stop the running call. Safe to call from any thread or task.
 
-        If the method notices the request through `zhit.cancelled()`, the call raises `Failed` with code 125, and the Hit remains usable."""
+        If the method notices the request through `zhit.cancelled()`, the call raises `Failed` with code 125, and the Hit remains usable.
+        A class with `__exit__` then rolls back, unless the block makes another call."""
         if link := self._caller and self._caller.link:
             link.cancel()
 

@@ -31,7 +31,7 @@ class Calls:
         """Stops at the first error or cancellation. Empties `messages`, so that each is freed after its call."""
         messages.reverse()
         while self._failure is None:
-            if (thread.caller or thread.connection) and cancelled():  # This also turns the reply into a failure with code 125.
+            if is_abandoned():
                 self._failure = Lost("the caller stopped waiting before the end of its block")
             elif not messages:
                 return
@@ -103,6 +103,11 @@ class Calls:
                 f"cannot {use} the result of {method}: it is not one handle; read it after the block, or add its type to `handles`"
             )
         return number
+
+
+def is_abandoned() -> bool:
+    """Returns whether the caller has cancelled or left, or the deadline has passed. If so, the reply becomes a failure with code 125."""
+    return bool(thread.caller or thread.connection) and cancelled()
 
 
 def counted(final: Packed, ran: int) -> bytes:
