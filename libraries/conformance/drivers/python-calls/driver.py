@@ -26,9 +26,10 @@ class Driver:
         self.instance: Any = None
 
     def abilities(self) -> str:
-        return "abilities ndarray stream pieces columns failure-raises"
+        return "abilities ndarray stream pieces columns"
 
-    def open(self, address: str, with_arguments: str = "") -> str:
+    def open(self, address: str, *words: str) -> str:
+        with_arguments = "with-arguments" in words
         pool = zhit.Pool(sample.Sample if with_arguments else None, address=bytes.fromhex(address).decode())
         self.instance = self.stack.enter_context(pool.open("a", size=2) if with_arguments else pool.open())
         return "ok"

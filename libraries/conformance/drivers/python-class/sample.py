@@ -104,3 +104,29 @@ class Sample:
 
     def _secret(self) -> None:
         pass
+
+
+HISTORY: list[str] = []  # What has run in this process.
+
+
+class Transaction(Sample):
+    def __init__(self) -> None:
+        super().__init__()
+        HISTORY.append("open")
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        HISTORY.append("rollback" if error else "commit")
+
+    def write(self) -> None:
+        HISTORY.append("write")
+
+    def history(self) -> str:
+        return " ".join(HISTORY)
+
+
+class File(Transaction):
+    def close(self) -> None:
+        raise OSError("the disk is full")
