@@ -15,5 +15,7 @@ int main(int count, char **words) {
             return fprintf(stderr, "lost after %d replies, %d may have run: %s\n", (int)answer.answered,
                            (int)answer.may_have_run, answer.text), 6;
     }
-    return zhit_close(client), 0;
+    zhit_answer end = zhit_finish(client); /* a program may still fail at its exit */
+    if (end.outcome != ZHIT_ANSWERED) fprintf(stderr, "%s\n", end.text);
+    return zhit_close(client), end.outcome != ZHIT_ANSWERED;
 }

@@ -9,6 +9,8 @@ typedef struct zhit_shared_ {
     long is_taken;         /* a request waits for its reply */
     int is_over;           /* the Hit takes no more requests */
     int has_greeted;       /* the options have been sent on the current connection */
+    int has_verdict;       /* zhit has announced that it will report how the Hit's program exits */
+    int is_late;           /* the last request has missed its deadline */
     size_t connections;    /* how many have been made */
     uint64_t answered;     /* the number of the last request with a reply */
     uint64_t may_have_run; /* the number of the last request that may have run, if the Hit is over */
@@ -220,6 +222,7 @@ static inline int zhit_dial_(zhit_client *client, zhit_error *error) {
     client->shared->in_start = 0;
     client->shared->in_end = 0;
     client->shared->has_greeted = 0;
+    client->shared->has_verdict = 0;
     return 1;
 }
 

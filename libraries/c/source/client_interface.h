@@ -111,8 +111,17 @@ static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pie
 static inline const char *zhit_key(zhit_client *client);
 
 /**
+ * Call this after the last request, and before zhit_close, to learn whether the Hit's program failed at its exit. It
+ * waits for that exit, and returns ZHIT_FAILED with the code and the reason, or ZHIT_LOST if zhit cannot tell.
+ *
+ * It returns ZHIT_ANSWERED at once if no program exits with this Hit, as with a server or a `ttl`. It also does so if
+ * the last request timed out, or after ZHIT_BUSY or ZHIT_LOST. Afterwards, no thread or process can send a request.
+ */
+static inline zhit_answer zhit_finish(zhit_client *client);
+
+/**
  * Ends the Hit, and frees the client, which may be NULL. No other thread may use it at that time.
- * In a forked child, it closes only the child's copy.
+ * In a forked child, it closes only the child's copy. It never waits for a program to exit; see zhit_finish.
  */
 static inline void zhit_close(zhit_client *client);
 

@@ -44,6 +44,7 @@ class AsyncLink(Protocol):
 
 class HitLink(Hit):
     pool_key = ANY_KEY
+    _accepts_verdict = False  # Only servers run classes, and they report through `close`. Hanging up after a job must never raise.
     _may_cancel = False  # Only a `Page` offers that, and sets this.
     _confirmed_stop = 0  # The number of the request whose S (stop) frame the slot has confirmed.
 
@@ -85,6 +86,7 @@ class HitLink(Hit):
 
 class AsyncHitLink(AsyncHit):
     pool_key = ANY_KEY
+    _accepts_verdict = False
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         """Clears `request` if it is a list, so that the caller can resize its buffers while the call is pending."""

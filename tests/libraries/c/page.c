@@ -54,6 +54,20 @@ static void end_session(void) {
     zhit_close(open_with((zhit_options){.wait = "50s", .hit = key}));
 }
 
+static void finish(void) {
+    ZHIT_AUTO_CLOSE zhit_client *client = open_hit();
+    ask(client, "n");
+    zhit_answer answer = zhit_finish(client);
+    printf("%s %d\n", answer.outcome == ZHIT_FAILED ? "failed" : "other", (int)answer.code);
+    print(zhit_finish(client));
+    ask(client, "n");
+}
+
+static void finish_session(void) {
+    ZHIT_AUTO_CLOSE zhit_client *client = open_with((zhit_options){.wait = "50s", .hit = key});
+    print(zhit_finish(client));
+}
+
 static void close_in_child(void) {
     ZHIT_AUTO_CLOSE zhit_client *client = open_hit();
     ask(client, "n");
@@ -198,6 +212,8 @@ int main(int word_count, char **words) {
         {"count-twice", count_twice},
         {"use-session", use_session},
         {"end-session", end_session},
+        {"finish", finish},
+        {"finish-session", finish_session},
         {"close-in-child", close_in_child},
         {"open-after-fork", open_after_fork},
         {"reopen-after-fork", reopen_after_fork},

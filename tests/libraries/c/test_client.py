@@ -11,6 +11,7 @@ pytestmark = pytest.mark.needs("cc")
 
 DRIVER = LIBRARIES / "conformance/drivers/c-server/start"
 FLAGS = "-pthread", "-Wall", "-Wextra", "-Werror"
+FINISHED = "lost 45 cannot use this Hit: zhit_finish has ended it"
 IMPATIENT_CLIENT = """
 #include "zhit.h"
 #include <sys/syscall.h>
@@ -95,6 +96,20 @@ def test_a_session_keeps_its_state_until_it_is_ended(page, address):
     first, key = page("use-session", address)
     assert [first, *page("use-session", address, key)] == ["answered 1 1", "answered 1 2", key]
     page("end-session", address, key)
+
+
+def test_finishing_ends_a_servers_hit_cleanly(page, address):
+    assert page("finish", address) == ["answered 1 1", "other 0", "answered 0 ", FINISHED]
+
+
+def test_a_session_ends_after_finishing_without_a_request(page, address):
+    assert page("finish-session", address, page("use-session", address)[1]) == ["answered 0 "]
+
+
+def test_finishing_reports_a_program_that_fails_at_its_exit(page, shared_site):
+    shared_site.worker("--pool", "failing", "--slots", "1", "--framing", "lines", "--", "sh", "-c", "cat; exit 3")
+    address = shared_site.listener("--pool", "failing", "--wait", "30s", address="failing.sock")
+    assert page("finish", address) == ["answered 1 n", "failed 3", "answered 0 ", FINISHED]
 
 
 @pytest.mark.needs("c++")

@@ -133,6 +133,17 @@ static void open_hit(void) {
     }
 }
 
+static void close_hit(void) {
+    zhit_answer answer = client ? zhit_finish(client) : (zhit_answer){.outcome = ZHIT_ANSWERED};
+    if (answer.outcome == ZHIT_ANSWERED) {
+        puts("ok");
+    } else {
+        print_answer(answer, NULL);
+    }
+    zhit_close(client);
+    client = NULL;
+}
+
 static void ask(void) {
     char *request = next_word();
     size_t length = decode(request);
@@ -188,13 +199,11 @@ static void trickle(void) {
 
 static void run(const char *command) {
     if (strcmp(command, "abilities") == 0) {
-        puts("abilities trickle announce");
+        puts("abilities trickle announce verdict");
     } else if (strcmp(command, "open") == 0) {
         open_hit();
     } else if (strcmp(command, "close") == 0) {
-        zhit_close(client);
-        client = NULL;
-        puts("ok");
+        close_hit();
     } else if (!client) {
         print_text("error", "no Hit is open");
     } else if (strcmp(command, "ask") == 0) {

@@ -10,7 +10,7 @@ from typing import Any
 
 import zhit
 
-ABILITIES = "abilities tls progress cancel announce trickle keep"
+ABILITIES = "abilities tls progress cancel announce trickle keep verdict"
 PERIOD = 251
 TRICKLE_SECONDS = 0.01
 
