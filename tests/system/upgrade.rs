@@ -100,6 +100,15 @@ pub(crate) fn trials() -> Vec<Test> {
             a_revocation_ends_open_hits_and_reaches_private_pools_on_either_release,
         ),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
+        prepared(
+            "upgrade::clients_commit_by_one_rule_with_old_workers",
+            || {
+                let tools = ["python3", "dotnet", "javac", "node", "php"];
+                tools.into_iter().try_for_each(needs::check)?;
+                release::previous_program().map_err(str::to_owned)
+            },
+            clients_commit_by_one_rule_with_old_workers,
+        ),
     ]
 }
 
@@ -117,6 +126,14 @@ fn servers_of_old_workers_ask_each_other(old: &str) {
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/features/asking/test_whole_job.py");
     let mut pytest = python::command();
     pytest.args(["-m", "pytest", "-v", cases]).env("ZHIT_OF_WORKERS", old);
+    assert!(pytest.status().expect("python3 starts").success());
+}
+
+fn clients_commit_by_one_rule_with_old_workers(old: &str) {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/features/commits/test_endings.py");
+    let mut pytest = python::command();
+    pytest.args(["-m", "pytest", "-v", cases, "-k", "with_the_previous_servers"]);
+    pytest.env("ZHIT_OF_WORKERS", old);
     assert!(pytest.status().expect("python3 starts").success());
 }
 

@@ -86,6 +86,13 @@ def java(main: str, source: Word = "") -> list[str]:
     return ["java", *JVM, "-ea", "-cp", path, main]
 
 
+def java_program(main: str, *sources: Path) -> list[str]:
+    """Returns the command for a program with only these sources, such as a caller and another release's client."""
+    files = {path.name: path.read_text(encoding="utf-8") for path in sources}
+    javac = ["javac", *(f"-J{flag}" for flag in JVM), "-proc:none", "-encoding", "UTF-8", "-d", "."]
+    return ["java", *JVM, "-ea", "-cp", str(_build([*javac, *files], [], files)), main]
+
+
 def strict_java(files: dict[str, str]) -> list[str]:
     """Compiles these files for Java 11 with all warnings, beside the client. Returns a command that still needs its main class."""
     *command, path, _ = java("")
