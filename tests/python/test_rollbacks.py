@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import importlib
 import io
+import itertools
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,12 @@ class Bank:
     def export(self, folder):
         yield b"first"
         self.outlast(folder)
+
+    def skim(self, folder, stream):
+        self.book(folder)
+        (self.folder / "pid").write_text(str(os.getpid()))
+        while not (self.folder / "go").exists():
+            time.sleep(0.01)
 
     def overlook(self, folder):
         self.book(folder)
@@ -87,6 +94,27 @@ def test_a_job_that_timed_out_rolls_back(bank: Any, tmp_path: Path, job: str) ->
         if server_of(tmp_path):
             break
     check_uncommitted(tmp_path)
+
+
+@pytest.mark.modes("program", "children")
+@pytest.mark.parametrize("size", [200_000, 5_000_000])  # The first request fits into the sockets, and the second is cut off.
+def test_a_job_that_timed_out_rolls_back_although_its_stream_is_unread(bank: Any, tmp_path: Path, size: int) -> None:
+    for seconds in limits(0.2):
+        with pytest.raises((zhit.Timeout, zhit.Lost)):
+            bank.options(timeout=seconds).call("skim", str(tmp_path), zhit.Stream(bytes(size)))
+        if server_of(tmp_path):
+            break
+    (tmp_path / "go").touch()
+    check_uncommitted(tmp_path)
+
+
+@pytest.mark.modes("program", "children")
+def test_a_job_that_leaves_its_stream_unread_commits(bank: Any, tmp_path: Path) -> None:
+    (tmp_path / "go").touch()
+    for source in b"rows", bytes(200_000), bytes(5_000_000), itertools.repeat(bytes(100_000)):
+        bank.call("skim", str(tmp_path), zhit.Stream(source))
+        assert outcomes(tmp_path) == {"committed"}
+        (tmp_path / "committed").unlink()
 
 
 @pytest.mark.modes("program", "in_process", "children")

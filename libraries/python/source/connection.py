@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .constants import FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD
+from .constants import BACKLOG_BYTES, BACKLOG_SECONDS, FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD
 from .process import _exit_if_child
 from .requests import _parse_options
 from .state import _process, _sockets
@@ -32,6 +32,7 @@ class _Connection:
         self._scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
         self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
         self._has_ended = self._has_left = False  # These differ: a client that has finished sending may still be waiting for its reply.
+        self._awaits_end = False  # Whether the last frame of a body that has arrived is a D.
         self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._must_announce = False  # Whether a client that calls this server directly is waiting for a G frame.
         self._flush_at = 0.0
@@ -89,6 +90,7 @@ class _Connection:
             return None
         received = self._recv()
         if len(received) >= HEAD.size and HEAD.unpack_from(received) == (b"E", len(received) - HEAD.size):
+            self._awaits_end = False
             return received[HEAD.size :]
         self._add(received)
         return None
@@ -136,20 +138,31 @@ class _Connection:
         self._flush_at = time.monotonic() + FLUSH_SECONDS
         return self.is_cancelled()
 
-    def is_cancelled(self) -> bool:
+    def is_cancelled(self, most: int = 2 * PIECE) -> bool:
+        """Reads ahead until `most` bytes are buffered."""
         if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reading thread will see a C frame.
             try:
-                self._receive_arrived()
+                self._receive_arrived(most)
             finally:
                 self._reading.release()
         return self._has_left or self.request in self._cancelled
 
-    def _receive_arrived(self) -> None:
+    def read_backlog(self) -> None:
+        """Lets `is_cancelled` see what follows the part of a request that `call` has left unread: a cancellation, or a premature end.
+
+        It does not wait for the request's E frame, because an endless upload stops only at the reply."""
+        if not self.is_cancelled() and len(self._input) >= 2 * PIECE:
+            end = time.monotonic() + BACKLOG_SECONDS
+            while not self.is_cancelled(BACKLOG_BYTES) and len(self._input) < BACKLOG_BYTES and time.monotonic() < end:
+                time.sleep(0.001)
+        self._has_left |= self._has_ended and (self._awaits_end or self._scanned > len(self._input))
+
+    def _receive_arrived(self, most: int) -> None:
         poll = select.poll()
         poll.register(self.socket, select.POLLIN)
         while ready := poll.poll(0):
             self._has_left |= bool(ready[0][1] & (select.POLLHUP | select.POLLERR))
-            if self._has_ended or len(self._input) >= 2 * PIECE:
+            if self._has_ended or len(self._input) >= most:
                 break
             self._receive()
 
@@ -186,7 +199,9 @@ class _Connection:
         self._input += received
         while len(self._input) >= (start := self._scanned + HEAD.size):
             kind, size = HEAD.unpack_from(self._input, self._scanned)
-            if kind == b"C" and size == 8:
+            if kind in b"DE":
+                self._awaits_end = kind == b"D"
+            elif kind == b"C" and size == 8:
                 if len(self._input) < start + size:
                     return
                 number = int.from_bytes(self._input[start : start + size], "big")

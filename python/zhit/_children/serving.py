@@ -35,12 +35,12 @@ class _Connection(server._Connection):
         own.set_inheritable(False)
         server._sockets.add(own)
 
-    def _receive_arrived(self) -> None:
-        if len(self._input) < 2 * server.PIECE and _Poller(self.socket).wait(_READ, 0):
+    def _receive_arrived(self, most: int) -> None:
+        while not self._has_ended and len(self._input) < most and _Poller(self.socket).wait(_READ, 0):
             self._receive()
 
-    def is_cancelled(self) -> bool:
-        return super().is_cancelled() or self._has_ended
+    def is_cancelled(self, most: int = 2 * server.PIECE) -> bool:
+        return super().is_cancelled(most) or self._has_ended
 
     def _recv(self, flags: int = 0) -> bytes:
         return super()._recv()  # Not all Windows sockets support MSG_WAITALL.
