@@ -55,9 +55,9 @@ both_clients = pytest.mark.parametrize("block", [note, note_async])
 @pytest.mark.parametrize("kind", ["unix", "tcp"])
 def test_closing_waits_for_the_exit_and_raises_its_failure(addresses: Any, tmp_path: Path, block: Any, kind: str) -> None:
     for name in "first", "second":  # Over TCP, these Hits share a connection.
-        with pytest.raises(zhit.Failed) as caught:
+        with pytest.raises(zhit.Failed, match="the disk is full") as caught:
             block(addresses[kind], "fail")
-        assert caught.value.code == 3
+        assert caught.value.code == 1
         block(addresses[kind], str(tmp_path / name))
         assert (tmp_path / name).read_text() == "saved\n"
 

@@ -86,10 +86,11 @@ def test_a_local_client_prints_that_failure_once(site: Site) -> None:
     assert site.log("run").count(LATE_FAILURE) == 1
 
 
-def test_a_library_caller_leaves_that_failure_to_the_log(site: Site) -> None:
-    site.worker("--framing", "lines", "--", "sh", "-c", SAVES_LATE)
-    with zhit.Hit(site.listener("--wait", "60s")) as hit:
+def test_a_library_caller_gets_that_failure_too(site: Site) -> None:
+    site.worker("--framing", "lines", "--exit-wait", "60s", "--", "sh", "-c", SAVES_LATE)
+    with raises(zhit.Failed, "disk full") as caught, zhit.Hit(site.listener("--wait", "60s")) as hit:
         hit.ask("a")
+    assert caught[0].code == 1
     eventually("the warning", lambda: LATE_FAILURE in site.log("worker"))
 
 
