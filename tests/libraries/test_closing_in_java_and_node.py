@@ -4,7 +4,7 @@ from pathlib import Path
 
 import fixtures
 import pytest
-from common import class_worker
+from common import class_worker, tcp_listener
 from support import eventually
 
 JAVA, NODE = pytest.param("java", marks=pytest.mark.needs("javac")), pytest.param("node", marks=pytest.mark.needs("node"))
@@ -58,7 +58,7 @@ def test_closing_throws_the_error_of_close_and_keeps_the_callers_own(site, langu
 
 
 @pytest.mark.parametrize("language", [JAVA, NODE])
-@pytest.mark.parametrize("scene", ["program", "stuck-program"])
-def test_closing_waits_for_the_verdict_until_the_deadline(site, language, scene):
+@pytest.mark.parametrize(("scene", "is_kept"), [("program", False), ("program", True), ("stuck-program", False)])
+def test_closing_waits_for_the_verdict_until_the_deadline(site, language, scene, is_kept):
     site.worker("--framing", "lines", "--exit-wait", "10m", "--", "sh", "-c", PROGRAM)
-    play(site, language, scene, site.listener("--wait", "30s"))
+    play(site, language, scene, tcp_listener(site, "--wait", "30s") if is_kept else site.listener("--wait", "30s"))
