@@ -45,7 +45,7 @@ def parse(table):
 
 
 # `opened` and `unopened` are outside a block, with and without an explicit `open`. `session` is a session's last Hit outside a block.
-# The callers catch the error of `timeout` and `cancel` inside the block, but not that of `fail` and `crash`, or their own, `throw`.
+# The callers catch a `timeout` or `cancel` inside the block. Other errors leave it: the caller's (`throw`), a method's (`fail`), a `crash`.
 EXPECTED = parse("""
     block         | normal  | Bank     | pay commit       | ok
     block         | throw   | Bank     | pay rollback     | own error
