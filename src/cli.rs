@@ -14,6 +14,7 @@ mod convert;
 pub mod failed_start;
 mod find;
 mod flags;
+mod held_call;
 mod host_flag;
 mod hosts;
 mod ignored;
@@ -45,6 +46,7 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{ArgAction, Args, CommandFactory as _, Parser, Subcommand};
+use zhit_core::Exit;
 
 pub use complete::has_names;
 use convert::ParseContext;
@@ -53,7 +55,7 @@ pub use texts::{Entry, examples, pairs};
 
 use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
-use crate::client::ClientOptions;
+use crate::client::{ClientOptions, HIT_VARIABLE, tally};
 use crate::inspect::{HopsOptions, PingOptions, Task};
 use crate::layout::{Kind as _, Name, PlaceInCluster, Settings};
 use crate::listener::ListenOptions;
@@ -101,6 +103,9 @@ pub fn parse() -> Command {
         let _ = std::io::stdout().write_all(texts::layout_reference().as_bytes());
         std::process::exit(0);
     }
+    if let Some(key) = held_call::hit_of(&words, std::env::var_os(HIT_VARIABLE)) {
+        tally::begin_call(key);
+    }
     crate::term::shell::remember_place(&words);
     let has_exit_status_flag = words
         .iter()
@@ -114,6 +119,8 @@ pub fn parse() -> Command {
         print_clap_message(&error);
         if error.use_stderr() {
             failed_start::on_usage_error(&words);
+        } else {
+            tally::end_call(Exit::Success);
         }
         if has_exit_status_flag && error.use_stderr() {
             std::process::exit(crate::client::exit_status::OWN_FAILURE.code().into());

@@ -14,8 +14,9 @@ mod printer;
 mod replay;
 mod report;
 mod run;
+pub mod tally;
 mod wire;
 
-pub use options::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
+pub use options::{ClientOptions, ExpectedSettings, HIT_VARIABLE, HitToClose, HitUse, Input, PoolSocket};
 pub use report::explain_used_stdin;
 pub use run::run;

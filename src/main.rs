@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use zhit::cli::{self, failed_start, roles};
+use zhit::client::tally;
 use zhit::os::signals::Unfinished;
 use zhit::os::{clock, signals};
 use zhit::term;
@@ -27,6 +28,7 @@ fn main() -> ExitCode {
     {
         failed_start::refuse(callers, started_at);
     }
+    tally::end_call(exit);
     if let Exit::Signal(signal) = exit {
         term::log::flush(term::log::HURRIED_FLUSH_MAX);
         signals::end_by_signal(signal);

@@ -98,6 +98,8 @@ pub struct Config {
     pub start_wait: Option<Duration>,
     /// How long the Hit survives if the client is silent.
     pub ttl: Duration,
+    /// Whether a Hit that this client takes over gets `ttl`, because the user named it (rule H8).
+    pub changes_ttl: bool,
     /// The deadline of each request, which the slot should enforce. If it does not, the client gives up one interval
     /// later.
     pub timeout: Option<Duration>,
@@ -149,6 +151,7 @@ impl Default for Config {
             wait: None,
             start_wait: None,
             ttl: TTL,
+            changes_ttl: false,
             timeout: None,
             interval: INTERVAL,
             liveness: LIVENESS,
@@ -265,8 +268,8 @@ impl Config {
 /// Methods that take `&self` are queries and may be called at any time.
 #[derive(Debug)]
 pub struct Session {
-    /// The options. They can be reused for another Hit of the same client. A client that takes over a Hit adopts its
-    /// ttl.
+    /// The options. They can be reused for another Hit of the same client. A client that takes over a Hit adopts the
+    /// ttl that the slot reports.
     pub config: Config,
     key: HitKey,
     numbers: Numbers,
@@ -757,7 +760,8 @@ impl Session {
             reason,
             ack: self.exchange.replies.ack(),
             note: String::new(),
-            calls: if self.is_finished() {
+            // An interrupted listing of the methods is no failed call.
+            calls: if self.is_finished() || !self.config.makes_call {
                 self.exchange.call_report
             } else {
                 self.exchange.call_report.map(Calls::interrupted)

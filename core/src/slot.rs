@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::protocol::calls::Calls;
 use crate::protocol::head::Head;
-use crate::protocol::limits::{TTL, TTL_MAX};
+use crate::protocol::limits::TTL;
 use crate::protocol::message::{
     Close, CloseReason, ClosedReason, DeclineReason, Declined, Grant, Offer, Open, Opened, Probe, ProcessIdentity,
     Readiness, Register, Released, Source, State, Terms,
@@ -443,7 +443,7 @@ impl Slot {
     /// The fields of OPENED for this lease, or `None` if the slot is not registered.
     fn opened(&self, open: &Open) -> Option<Opened> {
         let broker = self.registration.broker.as_ref()?;
-        let ttl = Duration::from_millis(open.terms.ttl_ms.into()).clamp(self.registration.interval, TTL_MAX);
+        let ttl = self.registration.accepted_ttl(open.terms.ttl_ms);
         Some(Opened {
             hit: open.hit,
             attach: open.attach,

@@ -93,7 +93,8 @@ pub(super) struct CallArgs {
     object: Option<u64>,
     /// Close the instance of a shared Hit after this call
     ///
-    /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back.
+    /// In a Hit from --open, a Python context manager otherwise sees Lost at the end, and may roll back. Under
+    /// --hold, it does so despite --last if another call has failed.
     #[arg(hide_short_help = true, long, conflicts_with = "local", conflicts_with_all = NO_CALL)]
     last: bool,
     /// Write the bytes that the method streams or returns to FILE

@@ -18,7 +18,7 @@ use super::flags::{HasSettings, HitArgs, JsonArgs, SettingArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, resolve, texts, worker};
-use crate::client::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
+use crate::client::{ClientOptions, ExpectedSettings, HIT_VARIABLE, HitToClose, HitUse, Input, PoolSocket};
 use crate::inspect::{PingOptions, Target};
 use crate::layout::{
     AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, PlaceInCluster, Role, ServerSettings,
@@ -29,9 +29,6 @@ use crate::os::memory;
 use crate::serve;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
-
-/// The environment variable that supplies the default for `--hit`.
-const HIT_VARIABLE: &str = "ZHIT_HIT";
 
 /// Default `--ttl` of `client --open`.
 const OPEN_TTL: Duration = Duration::from_secs(600);
@@ -158,7 +155,8 @@ struct HitUseArgs {
     hold: bool,
     /// Open a Hit for other commands, and print its KEY
     ///
-    /// The Hit ends when you close it, or when no command has used it for the --ttl, which is 10m by default.
+    /// The Hit ends when you close it, or when no command has used it for the --ttl, which is 10m by default. A
+    /// command with --hit and --ttl changes that time.
     #[arg(long, conflicts_with_all = ["requests", "lines", "local", "hit", "close"], conflicts_with_all = OF_REQUESTS)]
     open: bool,
     #[arg(help = "Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]")]
@@ -288,6 +286,7 @@ pub(super) fn options(
     if hit_use == HitUse::Open {
         hit.ttl = args.hits.ttl.unwrap_or(OPEN_TTL);
     }
+    hit.changes_ttl = matches!(hit_use, HitUse::Use(_)) && args.hits.ttl.is_some();
     let mut socket = pool_socket(&args, &hit)?;
     if let Some(socket) = &socket {
         hit.pool.clone_from(&socket.pool);
@@ -315,7 +314,7 @@ pub(super) fn options(
         Input::Stdin | Input::Replay(_) | Input::Call(_) => false,
     };
     hit.fails_fast = (is_script && !args.no_fail_fast) || (args.fail_fast && input == Input::Lines);
-    hit.makes_call = matches!(input, Input::Call(_));
+    hit.makes_call = matches!(&input, Input::Call(call) if !call.only_lists());
     let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,

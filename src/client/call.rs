@@ -25,7 +25,7 @@ mod syntax;
 mod tests;
 mod values;
 
-use std::mem::take;
+use std::mem::{replace, take};
 
 use bytes::Bytes;
 use zhit_core::Exit;
@@ -45,10 +45,26 @@ pub use self::results::Empty;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
+use super::tally::{self, Question};
+use crate::net::Poll;
 use crate::os::Waker;
 use crate::os::signals::Stop;
 use crate::term::exit::{ExitError, Failure};
+use crate::term::progress::feeds_pipeline;
 use crate::term::{Format, Output, print};
+
+const ROLLED_BACK: &str = "cannot commit with --last: another call under this --hold failed or did not finish, so __exit__ gets \
+                           Lost and may roll back; fix that call, and run the whole --hold again";
+
+/// How far a command has come.
+enum Stage {
+    AwaitsTurn,
+    Calls,
+    /// It wants to commit, and has asked the holder.
+    Asks(Question),
+    /// It has left the instance open, because it must not commit.
+    RollsBack,
+}
 
 /// Connects a [`Conversation`] to the client's input and output.
 pub(super) struct CallMode {
@@ -58,10 +74,16 @@ pub(super) struct CallMode {
     /// What to send next, until the source has taken it.
     step: Option<Step>,
     file: Option<Destination>,
-    /// Whether writing the file can still fail.
+    /// Whether a commit waits until the result is written. It does not wait for a pipe on stdout, whose reader may
+    /// leave early, or need the Hit for a call of its own.
+    awaits_output: bool,
+    /// Whether writing that result can still fail.
     is_writing: bool,
     /// What the replies that are already printed have revealed.
     instance: Instance,
+    stage: Stage,
+    /// See [`Call::only_lists`].
+    only_lists: bool,
 }
 
 impl CallMode {
@@ -71,12 +93,16 @@ impl CallMode {
             Some(Download::File(path)) => Some(Destination::open(path, stop)?),
             Some(Download::Stdout) | None => None,
         };
+        let only_lists = call.only_lists();
         let (conversation, first) = Conversation::start(call, format);
         Ok(Self {
             converter: Converter::new(conversation),
             piece: None,
             step: Some(first),
+            awaits_output: file.is_some() || !feeds_pipeline(),
             file,
+            stage: Stage::AwaitsTurn,
+            only_lists,
             is_writing: false,
             instance: Instance::Absent,
         })
@@ -89,16 +115,39 @@ impl CallMode {
             converter: Converter::new(conversation),
             piece: None,
             step: Some(step),
+            awaits_output: false,
             file: None,
+            stage: Stage::Calls,
+            only_lists: false,
             is_writing: false,
             instance: Instance::Absent,
         }
     }
 
     pub(super) fn send(&mut self, source: &mut Source, session: &mut Session) {
+        if matches!(self.stage, Stage::AwaitsTurn) && session.is_open() {
+            tally::on_turn();
+            self.stage = Stage::Calls;
+        }
+        self.take_step(source, session);
+        if self.only_lists {
+            session.report_call(Calls::default());
+        }
+    }
+
+    fn take_step(&mut self, source: &mut Source, session: &mut Session) {
         if self.is_writing && matches!(self.step, Some(Step::Finish(_) | Step::Commit(..))) {
             // A full disk fails the call too, so the report or the commit must wait.
             return;
+        }
+        match self.may_take_step(session) {
+            None => return,
+            Some(true) => {}
+            Some(false) => {
+                // The holder finds the instance open, and so it fails too.
+                self.step = Some(Step::Finish(Calls::unreported(true)));
+                self.stage = Stage::RollsBack;
+            }
         }
         match self.step.take() {
             None => {}
@@ -122,6 +171,39 @@ impl CallMode {
                 source.finish();
             }
             Some(Step::GiveUp) => session.complete(),
+        }
+    }
+
+    /// Rule H7: under `--hold`, `--last` commits only if no call has failed. Returns `None` until that is known.
+    fn may_take_step(&mut self, session: &Session) -> Option<bool> {
+        let earlier = session.earlier_calls().unwrap_or_default();
+        let commits = match &self.step {
+            Some(Step::Commit(..)) => true,
+            // A listing does not reveal an `__exit__`.
+            Some(Step::Close(_, report)) => !report.has_failed && earlier.may_roll_back(),
+            _ => false,
+        };
+        if !commits {
+            return Some(true);
+        }
+        if earlier.has_failed && session.last_opened().is_some_and(|opened| opened.has_holder) {
+            return Some(false);
+        }
+        let question = match replace(&mut self.stage, Stage::Calls) {
+            Stage::Asks(question) => question,
+            _ => Question::ask(),
+        };
+        let answer = question.take_answer();
+        if answer.is_none() {
+            self.stage = Stage::Asks(question);
+        }
+        answer
+    }
+
+    /// Makes the holder's answer end the wait.
+    pub(super) fn watch(&self, poll: &mut Poll<'_>) {
+        if let Stage::Asks(question) = &self.stage {
+            question.watch(poll);
         }
     }
 
@@ -178,15 +260,17 @@ impl CallMode {
                 }
             }
         }
-        self.is_writing = self.file.is_some() && (self.is_busy() || !sink.is_idle());
+        self.is_writing = self.awaits_output && (self.is_busy() || !sink.is_idle());
         Ok(())
     }
 
     /// Returns the exit code, and puts the file in place if the call succeeded. `exit` is the outcome of the Hit and
     /// its requests.
     pub(super) fn finish(&mut self, exit: Exit) -> Result<Exit, Failure> {
+        let rolls_back = matches!(self.stage, Stage::RollsBack);
         if !self.converter.conversation().is_over() {
-            self.converter.conversation().on_failure("no reply");
+            let why = if rolls_back { ROLLED_BACK } else { "no reply" };
+            self.converter.conversation().on_failure(why);
             let mut line = Vec::new();
             self.converter
                 .conversation()
@@ -195,6 +279,9 @@ impl CallMode {
         }
         if exit != Exit::Success {
             return Ok(exit);
+        }
+        if rolls_back {
+            return Err(ExitError::with(Exit::HandlerFailed, ROLLED_BACK));
         }
         if self.converter.conversation().has_raised() {
             // This is the program's failure, so --exit-status keeps the code.

@@ -66,15 +66,18 @@ impl Comparison {
             return Ok(None);
         };
         let ttl = Duration::from_millis(opened.ttl_ms.into());
-        if self
-            .expected
-            .ttl
-            .take()
-            .is_some_and(|typed| typed.as_millis() != ttl.as_millis())
-        {
+        if self.expected.ttl.take().is_some_and(|typed| {
+            typed.max(self.timing.interval).as_millis() != ttl.max(self.timing.interval).as_millis()
+        }) {
             let ttl = format_duration(ttl);
+            let when = match session.config.leave {
+                Leave::Close => "with --close",
+                _ if opened.has_holder => "under --hold",
+                // Needed by: 0.18.0, which ignores the ttl in ATTACH.
+                _ => "with a worker of an older release",
+            };
             note(&format_args!(
-                "client: --ttl has no effect on a Hit that is already open; this one keeps its ttl of {ttl}"
+                "client: --ttl has no effect {when}; the Hit keeps its ttl of {ttl}"
             ));
         }
         let Some(typed) = &self.expected.pool else {

@@ -16,6 +16,9 @@ use crate::net::OtherBrokers;
 use crate::sockets::recording::RecordedHit;
 use crate::term::{Format, Progress};
 
+/// The environment variable that supplies the default for `--hit`. `--hold` sets it for its command.
+pub const HIT_VARIABLE: &str = "ZHIT_HIT";
+
 /// Source of a client's requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
@@ -112,7 +115,7 @@ pub enum HitUse {
     Close(HitName),
 }
 
-/// The flags that cannot change an existing Hit. The client checks them against the Hit's settings.
+/// The flags that the client checks against an existing Hit, which may not follow them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpectedSettings {
     /// The value of `--pool`.

@@ -19,15 +19,16 @@ use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::mode::{Hold, Mode};
 use super::output::Sink;
+use super::tally::Tally;
 use super::{exit_status, report};
-use crate::client::{ClientOptions, HitUse, Input};
+use crate::client::{ClientOptions, HIT_VARIABLE, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
 use crate::layout::DURATION_MIN;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, Poll};
 use crate::os::command::Command;
 use crate::os::signals::Stop;
-use crate::os::{Waker, clock, random_key, this_process};
+use crate::os::{Waker, clock, raise_descriptor_limit, random_key, this_process};
 use crate::runtime;
 use crate::term::exit::Failure;
 use crate::term::{Bar, Output};
@@ -35,9 +36,6 @@ use crate::term::{Bar, Output};
 /// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot
 /// is noticed.
 const TURN_MAX: Duration = Duration::from_millis(250);
-
-/// Environment variable with the name of the Hit, for the command of `--hold`.
-const HIT_VARIABLE: &str = "ZHIT_HIT";
 
 /// Carries requests from the source to one Hit, and its replies to the sink.
 struct Client {
@@ -53,6 +51,8 @@ struct Client {
     patience: Duration,
     /// Only a holder has this, until its command has succeeded.
     surroundings: Option<Box<Surroundings>>,
+    /// Only a holder has this, and only if its slot serves methods.
+    tally: Option<Tally>,
 }
 
 /// Runs the client, prints all messages, and returns the exit code.
@@ -182,6 +182,7 @@ impl Client {
             has_warned: false,
             patience: timing.patience,
             surroundings,
+            tally: None,
         })
     }
 
@@ -203,6 +204,9 @@ impl Client {
             }
         })?;
         self.compare_flags()?;
+        if let Some(tally) = &mut self.tally {
+            tally.turn();
+        }
         if let Err(error) = self.print_replies() {
             self.driver.abandon(&mut self.broker)?;
             return Err(error);
@@ -288,7 +292,10 @@ impl Client {
             && session.is_holder()
         {
             let name = session.name().map_or_else(String::new, |name| name.to_string());
+            self.tally = instance::start_tally(session);
             let started = Command::start(words, &[(HIT_VARIABLE, name)], stop);
+            // The tally needs a descriptor for each running call. The command keeps the old limit.
+            raise_descriptor_limit();
             if started.is_err() {
                 self.driver.abandon(&mut self.broker)?;
             }
@@ -406,6 +413,12 @@ impl Client {
         let readable = poll.fd(&input, Interest::READ.when(reads_stdin));
         if let Mode::Hold(Hold::Running { command, .. }) = &self.mode {
             poll.fd(command, Interest::READ);
+        }
+        if let Mode::Call(call_mode, _) = &self.mode {
+            call_mode.watch(&mut poll);
+        }
+        if let Some(tally) = &self.tally {
+            tally.watch(&mut poll);
         }
         let ready = self.driver.wait(&mut self.broker, poll, TURN_MAX)?;
         if ready.readable(woken) {

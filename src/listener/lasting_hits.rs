@@ -37,6 +37,13 @@ impl LastingHits {
         self.0.insert(session.key(), lasting);
     }
 
+    /// Notes the ttl of a resumed session, which may have changed.
+    pub(super) fn on_resumed(&mut self, session: &Session) {
+        if let Some(lasting) = self.0.get_mut(&session.key()) {
+            lasting.ttl = session.config.ttl;
+        }
+    }
+
     /// Whether this session already counts against this guest.
     pub(super) fn is_of(&self, hit: HitKey, guest: &Guest) -> bool {
         self.0.get(&hit).is_some_and(|lasting| lasting.guest.is_of(guest))

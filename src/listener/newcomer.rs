@@ -315,6 +315,7 @@ impl Newcomer {
             // A lasting Hit must also outlive this process.
             config.leave = Leave::Keep;
             config.ttl = ttl;
+            config.changes_ttl = true;
             config.process = None;
         }
         if let Some(HitName { host, .. }) = requested.hit.map(|hit| *hit) {

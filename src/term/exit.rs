@@ -5,8 +5,8 @@ use std::io::{self, Write};
 
 use zhit_core::Exit;
 
-/// SIGPIPE's number.
-const SIGPIPE: u8 = 13;
+/// How a command ends if the reader of its stdout has exited: by SIGPIPE.
+pub const READER_LEFT: Exit = Exit::Signal(13);
 
 /// An error that a command prints. Its exit code is 2, unless it is an [`ExitError`].
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -32,7 +32,7 @@ impl ExitError {
     /// by SIGPIPE.
     pub fn unwritten(error: &io::Error) -> Failure {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::with(Exit::Signal(SIGPIPE), ""),
+            io::ErrorKind::BrokenPipe => Self::with(READER_LEFT, ""),
             _ => format!("cannot write to stdout: {error}").into(),
         }
     }

@@ -396,7 +396,7 @@ fn style(template: &str) -> ProgressStyle {
 }
 
 /// Whether another program reads stdout. Some shells build their pipelines from sockets.
-fn feeds_pipeline() -> bool {
+pub fn feeds_pipeline() -> bool {
     fstat(io::stdout())
         .is_ok_and(|stat| matches!(FileType::from_raw_mode(stat.st_mode), FileType::Fifo | FileType::Socket))
 }

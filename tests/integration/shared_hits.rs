@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use rustix::process::Signal;
-use support::host::{AMPLE, Host, Start, eventually};
+use support::host::{AMPLE, Host, NEVER, Start, eventually};
 
 /// A script that answers each line with the line itself, its line number and the script's pid.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
@@ -219,6 +219,18 @@ fn an_unused_hit_ends_after_its_ttl() {
         .run()
         .code(6)
         .says("there is no such Hit here");
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn a_command_changes_the_ttl_only_if_it_names_one() {
+    let host = Host::with_script(1, &[], "sleep 3.5; echo $ZHIT_SEQ");
+    let name = open(&host, &["--ttl", NEVER]);
+    // The request outlasts the new ttl, so the client must adapt its heartbeats.
+    let shortens = host.client(&["--hit", &name, "--ttl", AMPLE, "a"]);
+    shortens.run().code(0).quiet().wrote("1\n");
+    host.client(&["--hit", &name, "b"]).run().code(0).quiet().wrote("2\n");
+    wait_for_idle(&host);
     host.stop();
 }
 

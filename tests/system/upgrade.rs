@@ -51,6 +51,7 @@ pub(crate) fn trials() -> Vec<Test> {
             },
             a_holder_commits_with_any_mix_of_releases,
         ),
+        upgrade(only_a_new_worker_applies_a_new_ttl),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(a_programs_exit_reaches_its_client_with_any_mix_of_releases),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
@@ -587,6 +588,30 @@ fn a_holder_commits_with_any_mix_of_releases(old: &str) {
             (!seen.is_empty()).then_some(seen)
         });
         assert_eq!(seen, "no error");
+        let script = format!("{NEW} client --new =$ROOM/last --call read; {caller} client --last --call read");
+        host.client(&["--hold", "--", "sh", "-ec", &script]).run().code(0);
+        assert_eq!(fs::read_to_string(host.room().join("last")).ok(), Some(seen));
+        host.stop();
+    }
+}
+
+fn only_a_new_worker_applies_a_new_ttl(old: &str) {
+    for (broker, worker) in [(old, NEW), (NEW, old)] {
+        let mut host = mixed_host(broker, worker, &["--builtin", "echo"]);
+        let key = host.client(&["--open", "--ttl", "1h"]).run().code(0).text();
+        let words = ["--hit", key.trim(), "--ttl", "2h", "x"];
+        let ended = host.client(&words).run().code(0).wrote("x\n");
+        if worker == old {
+            ended.says("with a worker of an older release; the Hit keeps its ttl of 1h");
+        } else {
+            ended.quiet();
+            // An old client names no ttl in ATTACH, and reports the one that it finds.
+            host.install(old);
+            let words = ["--hit", key.trim(), "--ttl", "3h", "x"];
+            host.client(&words).run().code(0).says("keeps its ttl of 2h");
+            host.install(NEW);
+        }
+        host.client(&["--close", key.trim()]).run().code(0);
         host.stop();
     }
 }

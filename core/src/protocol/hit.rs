@@ -82,6 +82,10 @@ pub struct Opened {
     /// may use this pool.
     #[cbor(n(17), decode_with = "fields::optional_name", default)]
     pub pool: Option<String>,
+    /// Tells a client that has attached that the Hit has a holder, so that it must not commit after a failed call (rule
+    /// H7).
+    #[cbor(n(18), skip_if = "fields::is_default")]
+    pub has_holder: bool,
 }
 
 /// Describes which clients a slot's offer is for.
@@ -163,6 +167,9 @@ pub struct Reattach {
     /// The client calls a method, and will report the result in CLOSE (rule H7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub makes_call: bool,
+    /// The Hit's ttl from now on in milliseconds, or `None` to keep the current one (rule H8).
+    #[n(7)]
+    pub ttl_ms: Option<u32>,
 }
 
 /// OCCUPIED: another client uses the Hit.

@@ -174,6 +174,8 @@ pub enum Bug {
     ForgetsExit,
     /// H7: a client that leaves without a report counts as a success.
     TrustsUnreportedCall,
+    /// H8: a client gives the Hit that it takes over its default ttl.
+    AppliesDefaultTtl,
     /// A2: a long computation counts as hung.
     BusyCountsAsHung,
     /// A3: a process that was stopped itself immediately blames others for the silence.

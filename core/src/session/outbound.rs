@@ -109,6 +109,8 @@ impl Session {
                 is_listener: self.config.is_listener,
                 fails_fast: self.config.fails_fast,
                 makes_call: self.config.makes_call,
+                ttl_ms: (self.config.changes_ttl || is_planted(Bug::AppliesDefaultTtl))
+                    .then(|| milliseconds(self.config.ttl)),
             })
         };
         out.push((Route::Broker, message));

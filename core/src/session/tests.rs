@@ -107,6 +107,7 @@ impl Bench {
     pub(super) fn opened(&self) -> Opened {
         Opened {
             reports_exit: false,
+            has_holder: false,
             fails_fast: None,
             calls: None,
             hit: key(),

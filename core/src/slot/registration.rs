@@ -156,4 +156,9 @@ impl Registration {
             Stage::Left => None,
         }
     }
+
+    /// The ttl for a client that asks for this one.
+    pub(super) fn accepted_ttl(&self, ttl_ms: u32) -> Duration {
+        Duration::from_millis(ttl_ms.into()).clamp(self.interval, TTL_MAX)
+    }
 }

@@ -276,6 +276,7 @@ fn attach(number: u32, client: u64) -> Message {
         is_listener: false,
         fails_fast: false,
         makes_call: false,
+        ttl_ms: None,
     })
 }
 
@@ -458,6 +459,7 @@ fn client_events() -> Vec<(&'static str, Event)> {
                 is_listener: false,
                 fails_fast: false,
                 makes_call: false,
+                ttl_ms: None,
             }));
         }),
     ]

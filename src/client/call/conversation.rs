@@ -55,6 +55,13 @@ pub struct Call {
     pub closes: bool,
 }
 
+impl Call {
+    /// Whether this only lists the methods, and so cannot spoil a shared Hit's instance.
+    pub const fn only_lists(&self) -> bool {
+        self.method.is_none() && self.constructor.is_none() && !self.closes
+    }
+}
+
 /// What the client does next.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
@@ -62,7 +69,7 @@ pub enum Step {
     Send(Request),
     /// Send this request, which is the last. Then report this to the slot of a shared Hit.
     Close(Request, Calls),
-    /// Like `Close`, but this request lets `__exit__` commit, so a file must be stored first.
+    /// Like `Close`, but this request lets `__exit__` commit, so the result must be stored first.
     Commit(Request, Calls),
     /// Send no further request, and report this.
     Finish(Calls),
@@ -116,7 +123,7 @@ impl Conversation {
             None => (Phase::List(call.codegen), action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
-        if matches!(phase, Phase::Call) && (!call.closes || matches!(call.download, Some(Download::File(_)))) {
+        if matches!(phase, Phase::Call) {
             keys.push(("ask_exit", Json::Written(Bytes::from_static(b"true"))));
         }
         if call.download.is_some() {

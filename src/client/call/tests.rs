@@ -259,7 +259,7 @@ fn invalid_replies_are_refused() {
 fn the_instance_is_closed_with_the_exception_of_the_call() {
     let closing = Call { closes: true, ..call() };
     let all = talk(closing.clone(), Format::Text, &[NULL, NULL]).unwrap();
-    assert_eq!(all.requests, [r#"{"method":"f"}"#, r#"{"do":"close"}"#]);
+    assert_eq!(all.requests, [r#"{"method":"f","ask_exit":true}"#, r#"{"do":"close"}"#]);
     let all = talk(closing.clone(), Format::Text, &[ERROR, NULL]).unwrap();
     assert!(all.requests[1].starts_with(r#"{"do":"close","raised":{"#), "{all:?}");
     let all = talk(closing, Format::Text, &[NULL, ERROR]).unwrap();

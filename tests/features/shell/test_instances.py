@@ -79,6 +79,14 @@ def test_close_rolls_back_and_says_so(site, client):
 
 KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep -qs 'got slot' log; do sleep 0.01; done; kill -9 $!"
 
+# Opening the pipe returns once the call is reading its argument.
+UNSENT_CALL = "rm -f json; mkfifo json; zhit client --call read :=@json >/dev/null 2>&1 & exec 3>json"
+
+# The first call succeeds, but keeps the Hit until its result is read.
+BUSY_CALL = """mkfifo out; zhit client --call large --into out & exec 3<out; head -c 1 <&3
+    zhit client --wait 100ms --call read; [ $? = 5 ] || exit 9
+    cat <&3 >/dev/null; wait $! || exit 8"""
+
 
 @pytest.mark.parametrize(
     ("name", "rest", "code", "seen"),
@@ -91,11 +99,65 @@ KILLED_CALL = "mkfifo in; zhit client -v --call read @- <>in 2>log & until grep 
         ("plain-request", """printf '{"method":"fail"}\\n' | zhit client""", 1, "Lost"),
         ("refused-download", "zhit client --call read --into file --no-empty; true", 1, "Lost"),
         ("killed-call", KILLED_CALL, 1, "Lost"),
+        ("missing-file", "zhit client --call read :=@missing; true", 1, "Lost"),
+        ("bad-json", "zhit client --call read :={; true", 1, "Lost"),
+        ("unknown-flag", "zhit client --call read --unknown; true", 1, "Lost"),
+        ("unwritable", "zhit client --call read --into missing/file; true", 1, "Lost"),
+        ("explicit-hit", 'env -u ZHIT_HIT zhit client --hit "$ZHIT_HIT" --call read :={; true', 1, "Lost"),
+        ("busy", BUSY_CALL, 1, "Lost"),
+        ("killed-early", f"{UNSENT_CALL}; kill -9 $!; wait", 1, "Lost"),
+        ("outliving", UNSENT_CALL, 1, "Lost"),
+        ("help", "zhit client --call read --help", 0, "no error"),
+        ("failed-listing", "zhit client --methods >/dev/full; zhit client --methods --unknown; true", 0, "no error"),
+        ("other-hit", "ZHIT_HIT= zhit client --call read :={; true", 0, "no error"),
+        ("last-after-failure", "zhit client --call fail; zhit client --last --call read; true", 1, "Lost"),
+        ("last-after-unsent", "zhit client --call read :={; zhit client --last --call read || exit 7", 7, "Lost"),
+        ("last-listing", "zhit client --call read :={; zhit client --last --methods || exit 7", 7, "Lost"),
+        ("last-after-plain", """printf '{"method":"fail"}\\n' | zhit client; zhit client --last --call read""", 1, "Lost"),
     ],
 )
 def test_hold_commits_only_if_the_script_and_all_its_calls_succeed(site, client, name, rest, code, seen):
     client.run("--hold", "--", "sh", "-c", f"zhit client --new ={name} --call read; {rest}", code=code)
     assert eventually("__exit__ has run", lambda: seen_by_exit(site, name)) == seen
+
+
+def test_a_failed_call_spoils_only_its_own_hold(site, client):
+    site.worker("--pool", "inner", "--server", "--", *host("Transaction"), env=PYTHON_PATH)
+    inner = "zhit client --pool inner --hold -- sh -c 'zhit client --new =inner --call read; zhit client --call read :={; true'"
+    client.run("--hold", "--", "sh", "-c", f"zhit client --new =outer --call read; {inner}; true")
+    assert seen_by_exit(site, "outer") == "no error"
+    assert eventually("__exit__ has run", lambda: seen_by_exit(site, "inner")) == "Lost"
+
+
+@pytest.mark.parametrize(
+    ("name", "rest"),
+    [
+        ("stopped-holder", "kill -STOP $PPID; zhit client --call read; kill -CONT $PPID"),
+        ("head", "zhit client --call large | { head -c 1; zhit client --call read; }"),
+        ("loop", "zhit client --call large | { head -c 1; zhit client --call read; cat; }"),
+        ("loop-with-last", "zhit client --call large | { head -c 1; zhit client --last --call read; cat; }"),
+    ],
+)
+def test_hold_commits_although_a_process_is_slow_or_stops_reading(site, client, name, rest):
+    client.run("--hold", "--", "sh", "-ec", f"zhit client --new ={name} --call read; {rest}")
+    assert seen_by_exit(site, name) == "no error"
+
+
+def test_last_commits_after_a_handled_failure_in_a_hit_from_open(site, client):
+    with client.shared_hit() as hit:
+        hit.fails("--new", "=handled", "--call", "fail")
+        hit.call("read", "--last")
+    assert seen_by_exit(site, "handled") == "no error"
+
+
+@pytest.mark.parametrize("into", ["", "--into -"])
+@pytest.mark.parametrize(("name", "stdout", "seen"), [("file", "result", "no error"), ("full-disk", "/dev/full", "Lost")])
+def test_a_call_commits_only_after_it_has_written_to_stdout(site, client, into, name, stdout, seen):
+    # Without the wait, the commit races with the write.
+    for attempt in range(5):
+        path = f"{name}-{len(into)}-{attempt}"
+        site.run("sh", "-c", f"{' '.join(client.command)} --new ={path} --call large {into} >{stdout}; true")
+        assert eventually("__exit__ has run", lambda path=path: seen_by_exit(site, path)) == seen
 
 
 def test_hold_commits_after_a_reload_has_replaced_a_program_with_a_server():

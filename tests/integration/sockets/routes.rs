@@ -7,7 +7,7 @@ use std::cell::Cell;
 use rustix::process::Signal;
 use serde_json::Value;
 use support::cluster::addresses;
-use support::host::{Host, NEVER, eventually, wait_until_asleep};
+use support::host::{AMPLE, Host, NEVER, eventually, wait_until_asleep};
 use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
 
@@ -95,6 +95,31 @@ fn an_idle_session_is_told_that_it_is_kept() {
     assert_eq!(next.key(), key);
     assert!(text(next.ask(b"x")).ends_with("request 1"));
     drop((first, next));
+    site.stop();
+}
+
+#[test(wide("real time"))]
+fn resuming_a_session_applies_the_callers_ttl() {
+    let site = SocketHost::of(Host::serving(2, &["--builtin", "whoami"]), &["--wait", NEVER]);
+    let page = |options: &str| {
+        let mut caller = site.connect();
+        caller.choose(options);
+        let key = caller.key();
+        text(caller.ask(b"x"));
+        key
+    };
+    let extended = page(&format!("ttl={AMPLE}"));
+    page(&format!("hit={extended}\nttl={NEVER}"));
+    let shortened = page(&format!("ttl={NEVER}"));
+    page(&format!("hit={shortened}\nttl={AMPLE}"));
+    // With its first ttl, the other session would have ended before this one.
+    site.host
+        .wait_for("an idle slot", |pong| pong.workers.iter().any(|worker| worker.busy < 2));
+    let mut last = site.connect();
+    last.choose(&format!("hit={extended}"));
+    assert!(text(last.ask(b"x")).ends_with("request 3"));
+    drop(last);
+    site.host.wait_for_slots(2);
     site.stop();
 }
 

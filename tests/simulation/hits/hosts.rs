@@ -1,4 +1,4 @@
-//! Simulates Hits across several hosts (rules O3, O6, O8, R1, S6, N1 to N7 and H1 to H7). Connections break, hold
+//! Simulates Hits across several hosts (rules O3, O6, O8, R1, S6, N1 to N7 and H1 to H8). Connections break, hold
 //! messages back, or deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and
 //! operators repeat their commands. Clients use either route, and scripts share Hits through `--open`, `--hit`,
 //! `--close` and `--hold`.
@@ -96,6 +96,7 @@ fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
         Bug::AcceptsOldAttach,
         Bug::StaysOnDeadRoute,
         Bug::TrustsUnreportedCall,
+        Bug::AppliesDefaultTtl,
         Bug::RunsAfterFailure,
     ] {
         EVERY_USAGE.check_that_seeds_notice(bug);

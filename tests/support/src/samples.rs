@@ -467,6 +467,7 @@ fn openings() -> Vec<Sample> {
         reports_exit: true,
         calls: Some(CALLS),
         pool: None,
+        has_holder: false,
     };
     let attached = Opened {
         attach: Attach(u32::MAX),
@@ -482,6 +483,7 @@ fn openings() -> Vec<Sample> {
         },
         endpoints: vec![],
         pool: Some("default".into()),
+        has_holder: true,
         ..opened.clone()
     };
     vec![
@@ -613,6 +615,7 @@ fn life() -> Vec<Sample> {
                 is_listener: true,
                 fails_fast: true,
                 makes_call: true,
+                ttl_ms: Some(3_600_000),
             }),
         ),
         sample(
@@ -987,6 +990,7 @@ pub fn large_samples() -> Vec<Sample> {
         takes_late: Some(true),
         offer: None,
         reports_exit: false,
+        has_holder: true,
     };
     let many = Packet {
         segments: vec![segment(Channel::Body, 2, Some(Status::Ok)); SEGMENTS_MAX],

@@ -14,7 +14,7 @@ use crate::protocol::message::{
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Receiver, Sender, Violation};
-use crate::protocol::time::earliest;
+use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer, Status};
 use crate::slot::{Action, Registration};
 use crate::state::Step;
@@ -288,6 +288,11 @@ impl Hit {
             self.opened.attempt = reattach.attempt;
             self.opened.fails_fast = Some(reattach.fails_fast);
             self.opened.pool = Some(registration.me.pool.clone());
+            self.opened.has_holder = self.has_holder();
+            // Rule H8. A holder has timed its heartbeats for its own ttl.
+            if let Some(ttl_ms) = reattach.ttl_ms.filter(|_| !self.has_holder()) {
+                self.opened.ttl_ms = milliseconds(registration.accepted_ttl(ttl_ms));
+            }
             self.lease.terms.timeout_ms = reattach.timeout_ms;
             self.lease.terms.fails_fast = reattach.fails_fast;
             self.lease.caller.trace = reattach.trace;

@@ -2,9 +2,11 @@
 
 use super::Hit;
 use crate::protocol::limits::SEQ_UNKNOWN;
+use crate::protocol::limits::TTL_MAX;
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, ProgramExit, State, WorkState, Working};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::BufferedData;
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer, status};
 use crate::slot::Action;
 
@@ -74,7 +76,11 @@ impl Hit {
         LastHit {
             key: self.opened.hit,
             attach: self.opened.attach,
-            ttl_ms: self.opened.ttl_ms,
+            // Rule H8: a later client may have shortened the ttl on which the opener's repeats rely.
+            ttl_ms: self
+                .opened
+                .ttl_ms
+                .max(self.lease.terms.ttl_ms.min(milliseconds(TTL_MAX))),
             started: self.started,
             answered: self.answered,
             over: self.why_ended().map(|(reason, _)| *reason),

@@ -62,6 +62,7 @@ fn each_client_sets_the_deadline_of_its_own_requests() {
         is_listener: false,
         fails_fast: false,
         makes_call: false,
+        ttl_ms: None,
     }));
     bench.ask(2, b"x", true);
     let timeout = bench.out.iter().find_map(|action| match action {
@@ -69,6 +70,47 @@ fn each_client_sets_the_deadline_of_its_own_requests() {
         _ => None,
     });
     assert_eq!(timeout, Some(Some(Duration::from_millis(250))));
+}
+
+fn attach_with_ttl(number: u32, ttl_ms: Option<u32>) -> Message {
+    let Message::Attach(reattach) = attach(number, number.into()) else {
+        unreachable!()
+    };
+    Message::Attach(Reattach { ttl_ms, ..reattach })
+}
+
+/// Rule H8.
+#[test]
+fn a_ttl_that_a_client_names_lasts_until_another_names_one() {
+    for (named, ttl) in [(60_000, 60), (5000, 5), (0, 1), (u32::MAX, 24 * 3600)] {
+        let (mut bench, ttl) = (Bench::serving(), Duration::from_secs(ttl));
+        bench.receive(close(1, CloseReason::Detached));
+        for (number, named) in [(2, Some(named)), (3, None)] {
+            bench.done();
+            bench.receive(attach_with_ttl(number, named));
+            assert_eq!(u128::from(opened(&mut bench).ttl_ms), ttl.as_millis());
+            // This client finds the Hit in use.
+            bench.receive(attach_with_ttl(9, Some(7000)));
+            bench.receive(close(number, CloseReason::Detached));
+        }
+        let reported = bench.hit().report().ttl_ms;
+        assert_eq!(u128::from(reported), ttl.max(TTL).as_millis(), "rule O4");
+        if ttl <= Duration::from_secs(60) {
+            bench.pass(ttl / 2);
+            assert_eq!(bench.state(), "Open");
+            bench.pass(ttl);
+            assert_ne!(bench.state(), "Open");
+        }
+    }
+}
+
+#[test]
+fn a_held_hit_keeps_its_ttl() {
+    let mut bench = held();
+    bench.done();
+    bench.receive(attach_with_ttl(2, Some(5000)));
+    let opened = opened(&mut bench);
+    assert_eq!((u128::from(opened.ttl_ms), opened.has_holder), (TTL.as_millis(), true));
 }
 
 /// A stopped process is silent, but alive.

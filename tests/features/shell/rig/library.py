@@ -113,5 +113,9 @@ class Transaction:
     def read(self) -> bytes:
         return self._data
 
+    def large(self) -> bytes:
+        """Returns more than a pipe holds, but less than the client buffers."""
+        return bytes(200_000)
+
     def fail(self) -> None:
         raise Broken("as you asked")
