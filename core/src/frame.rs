@@ -32,6 +32,7 @@ const KEY: u8 = b'K';
 const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
 const GRANTED: u8 = b'G';
+const VERDICT: u8 = b'V';
 /// `X`: the Hit is over.
 pub const OVER: u8 = b'X';
 /// The type of a frame that appears only in files (`recording.rs`). It marks where part of the body is missing.
@@ -70,6 +71,15 @@ pub enum Frame {
     Raised(Bytes),
     /// `K`: the Hit's name, which a later connection can use to continue the Hit.
     Key(String),
+    /// An empty `V`. From zhit, it announces a verdict on the Hit's program. From a client, it asks for that verdict.
+    VerdictDue,
+    /// `V`: how the Hit's program ended.
+    Verdict {
+        /// 0 if the program finished its work.
+        code: u32,
+        /// A human-readable reason.
+        text: String,
+    },
     /// `X`: the Hit is over.
     Over(Over),
     /// `L`: the server returns a lent connection. The payload is one byte for the phase, followed by the bytes that the
@@ -221,7 +231,7 @@ fn begin(kind: u8, length: u32) -> Result<State, String> {
     }
     let length = length as usize;
     Ok(match kind {
-        CANCEL | STOP | FAILED | PROGRESS | KEY | OVER | LENT | METHOD | RAISED => State::Whole {
+        CANCEL | STOP | FAILED | PROGRESS | KEY | OVER | LENT | METHOD | RAISED | VERDICT => State::Whole {
             kind,
             length,
             payload: BytesMut::new(),
@@ -306,6 +316,11 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
         METHOD => Frame::Method(Bytes::copy_from_slice(payload)),
         RAISED => Frame::Raised(Bytes::copy_from_slice(payload)),
         KEY => Frame::Key(text(rest)),
+        VERDICT if payload.is_empty() => Frame::VerdictDue,
+        VERDICT => Frame::Verdict {
+            code: rest.try_get_u32().map_err(short)?,
+            text: text(rest),
+        },
         LENT => Frame::GivenBack(Bytes::copy_from_slice(payload)),
         _ => Frame::Over(Over {
             code: rest.try_get_u32().map_err(short)?,
@@ -375,6 +390,16 @@ fn without_controls(label: &str) -> String {
 /// Encodes an `F` frame, which fails a request.
 pub fn failed(code: u32, text: &str) -> Bytes {
     frame(FAILED, &code.to_be_bytes(), text)
+}
+
+/// Encodes an empty `V` frame, which announces a verdict or asks for it.
+pub fn verdict_due() -> Bytes {
+    frame(VERDICT, &[], "")
+}
+
+/// Encodes a `V` frame with the verdict on a program. Code 0 means that it finished its work.
+pub fn verdict(code: u32, text: &str) -> Bytes {
+    frame(VERDICT, &code.to_be_bytes(), text)
 }
 
 /// Encodes a `P` frame with a progress report.

@@ -29,7 +29,9 @@ use crate::protocol::calls::Calls;
 use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WAIT, WINDOW_BYTES,
 };
-use crate::protocol::message::{Close, CloseReason, Message, Opened, ProcessIdentity, Stall, WorkState, Working};
+use crate::protocol::message::{
+    Close, CloseReason, Message, Opened, ProcessIdentity, ProgramExit, Stall, WorkState, Working,
+};
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
@@ -132,8 +134,8 @@ pub struct Config {
     pub has_skipped_request: bool,
     /// Whether the user sends just one request, so that messages need not mention later ones.
     pub has_one_request: bool,
-    /// Whether the client waits for a program that ends with the Hit (rule H6). A socket's caller has already left by
-    /// then.
+    /// Whether the client waits for a program that ends with the Hit (rule H6). A socket's caller
+    /// [decides that](Session::complete_with_verdict) when it closes.
     pub awaits_exit: bool,
     /// Whether no request may run after one has failed (rule S6).
     pub fails_fast: bool,
@@ -264,6 +266,7 @@ impl Config {
 /// | | with `--max-waiting` | `queued_behind` and `may_move`; `turn_away` |
 /// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit`, and `on_key_sent` if the Hit lasts |
 /// | a slot that serves a caller | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
+/// | both of these | if the Hit `gives_verdict` | `complete_with_verdict` instead of `complete`; `verdict` in step 3 |
 ///
 /// Methods that take `&self` are queries and may be called at any time.
 #[derive(Debug)]
@@ -285,6 +288,8 @@ pub struct Session {
     silence: Silence,
     /// The latest OPENED from the slot that serves or served the Hit. Once this is set, requests may have run.
     opened: Option<Opened>,
+    /// How the Hit's program ended, if the client waited for that or the program ended by itself.
+    program_exit: Option<ProgramExit>,
     /// Why the pool has no slots, if the last broker reported a problem with a server.
     trouble: String,
     /// Whether the last broker reported that no server is running and one is waking up.
@@ -313,6 +318,7 @@ impl Session {
             send_timer: SendTimer::new(now),
             silence: Silence::new(now),
             opened: None,
+            program_exit: None,
             config,
             trouble: String::new(),
             is_waking: false,

@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use zhit_core::frame::{Decoder, Frame, Over, cancel, failed, head_of_body, over, progress};
+use zhit_core::frame::{Decoder, Frame, Over, cancel, failed, head_of_body, over, progress, verdict, verdict_due};
 use zhit_core::protocol::message::Progress;
 use zhit_fuzz::seed;
 
@@ -37,7 +37,9 @@ fn seeds() -> [Vec<u8>; 3] {
     let (done, total, note) = (3, 4, text.clone());
     let (code, answered, maybe) = (6, 2, 3);
     let answers = [
+        verdict_due(),
         failed(1, "no"),
+        verdict(1, "full"),
         progress(&Progress { done, total, note }),
         over(&Over {
             code,

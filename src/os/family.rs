@@ -46,7 +46,7 @@ pub const KEEP: &str = "ZHIT_KEEP";
 
 /// The name of the process that a cancelled shell timer, such as `(sleep 60; kill $$) &`, leaves behind. It writes
 /// nothing, so nobody needs to wait for it.
-const TIMER: &str = "sleep";
+pub const TIMER: &str = "sleep";
 
 /// The maximum number of attempts to read something that may change during the read.
 const TRIES: u32 = 8;

@@ -17,6 +17,8 @@ const SECOND_MICROS: u64 = 1_000_000;
 
 /// One limit for the whole process, because one peer may connect to many of its slots.
 static LIMIT: Mutex<Limit> = Mutex::new(Limit::of(LINES_MAX));
+/// Routine lines about programs have their own limit, so that a talkative program cannot crowd out failures.
+static PROGRAM_LIMIT: Mutex<Limit> = Mutex::new(Limit::of(LINES_MAX));
 static CLIENT_LIMIT: Mutex<Limit> = Mutex::new(Limit::of(CLIENT_LINES_MAX));
 
 #[derive(Debug)]
@@ -73,11 +75,17 @@ pub fn may_log_client(now: Moment) -> bool {
     sync::lock(&CLIENT_LIMIT).admit()
 }
 
+/// Like [`may_log_line`], for a line about something that a program may do in every successful request.
+pub fn may_log_program(now: Moment) -> bool {
+    log_omitted(now);
+    sync::lock(&PROGRAM_LIMIT).admit()
+}
+
 /// Logs how many lines were omitted. Loops call this on every iteration, so that the count appears even if no further
 /// line follows.
 pub fn log_omitted(now: Moment) {
     let pass = |limit: &Mutex<Limit>| sync::lock(limit).pass(now);
-    let omitted = pass(&LIMIT) + pass(&CLIENT_LIMIT);
+    let omitted = pass(&LIMIT) + pass(&PROGRAM_LIMIT) + pass(&CLIENT_LIMIT);
     if omitted > 0 {
         warn!("omitted {omitted} similar log lines");
     }

@@ -69,6 +69,17 @@ pub struct Caller {
     upload: Option<Upload>,
     /// Whether the current reply is an error raised by a method. `None` until its body begins.
     has_raised: Option<bool>,
+    verdict: Verdict,
+}
+
+/// How far the client has come towards the verdict on the Hit's program (rule H6).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// The announcement waits for the first reply, because until then the Hit can move to another slot.
+    Unannounced,
+    Announced,
+    /// The client has ended the Hit, and waits for the program's exit.
+    Awaited,
 }
 
 /// Whether the Hit is over for the client.
@@ -145,6 +156,7 @@ impl Caller {
             timeout: None,
             upload: None,
             has_raised: None,
+            verdict: Verdict::Unannounced,
         }
     }
 
@@ -281,11 +293,29 @@ impl Caller {
         // Deliver all replies to the client before telling it why the Hit ended.
         let unread = session.buffered().unread.pieces;
         if session.outcome().is_some() && !self.is_over() && (unread == 0 || self.stream.is_broken()) {
-            let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
-            match wrong.or_else(|| ending(session, Path::new(""))) {
-                Some(over) => self.end(&over),
-                None => self.close(),
+            self.tell_outcome(session);
+        }
+    }
+
+    /// Tells the client how its program and its Hit ended.
+    fn tell_outcome(&mut self, session: &Session) {
+        if self.verdict != Verdict::Unannounced
+            && let Some(verdict) = session.verdict()
+        {
+            self.stream.write(match verdict.map_err(describe::failed_program) {
+                Ok(()) => frame::verdict(0, ""),
+                Err((exit, text)) => frame::verdict(exit.code().into(), &text),
+            });
+            if self.verdict == Verdict::Awaited {
+                // Leave the closing to the client, because a TCP connection can be kept only if its `Q` comes first.
+                self.mark_ended();
+                return self.stream.flush();
             }
+        }
+        let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
+        match wrong.or_else(|| ending(session, Path::new(""))) {
+            Some(over) => self.end(&over),
+            None => self.close(),
         }
     }
 
@@ -357,7 +387,7 @@ impl Caller {
     /// Why the client lost its Hit, or `None` if the Hit finished normally or the client ended it.
     pub fn loss(&self, session: &Session) -> Option<String> {
         match session.outcome()? {
-            Outcome::Done | Outcome::Abandoned => None,
+            Outcome::Done | Outcome::ProgramFailed(_) | Outcome::Abandoned => None,
             _ if self.has_whole_reply(session) => None,
             _ => describe::ending(session, Path::new(""), START_WORKER, "zhit").map(|(_, text)| text),
         }
@@ -408,6 +438,17 @@ impl Caller {
                     self.stops.asked = session.number_in_hit(request);
                     session.stop_request(self.stops.asked);
                     session.flush(now, out);
+                }
+                Ok(Some(Frame::VerdictDue)) if session.is_mid_request() && self.verdict == Verdict::Announced => {
+                    self.wrong = Some("a frame 'V' came in the middle of a request; end the request first".to_owned());
+                    session.abandon(out);
+                    return true;
+                }
+                Ok(Some(Frame::VerdictDue)) if self.verdict == Verdict::Announced => {
+                    self.verdict = Verdict::Awaited;
+                    self.input.clear();
+                    session.complete_with_verdict();
+                    return true;
                 }
                 // The listener has already read the options, and the other frame types are only ever sent to clients.
                 Ok(_) => {}
@@ -468,6 +509,7 @@ impl Caller {
             let Some(piece) = session.next_reply() else { break };
             let length = piece.bytes.len() as u64;
             let ended = piece.end.is_some();
+            self.announce_verdict(session);
             self.follow_reply(&piece, session);
             self.give(piece);
             session.consumed(length, ended);
@@ -477,6 +519,13 @@ impl Caller {
         self.confirm_stop(session);
         self.stream.flush();
         moved || self.stream.unwritten() < before
+    }
+
+    fn announce_verdict(&mut self, session: &Session) {
+        if self.verdict == Verdict::Unannounced && self.framing == SocketFraming::Zhit && session.gives_verdict() {
+            self.verdict = Verdict::Announced;
+            self.stream.write(frame::verdict_due());
+        }
     }
 
     fn give(&mut self, piece: Piece) {
@@ -573,7 +622,7 @@ impl Caller {
 
     /// When the Hit expires if the client neither sends nor reads. `None` while the client is waiting for the handler.
     fn idle_at(&self, session: &Session) -> Option<Moment> {
-        let works = session.is_outstanding() && !session.is_mid_request();
+        let works = (session.is_outstanding() && !session.is_mid_request()) || self.verdict == Verdict::Awaited;
         let waits = works && self.stream.unwritten() == 0;
         if waits {
             return None;

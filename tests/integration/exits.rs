@@ -53,26 +53,30 @@ fn a_failed_save_fails_the_client_that_ends_the_hit() {
 }
 
 #[test]
-fn an_exit_code_is_no_news_after_a_failed_request_or_with_a_fixed_reply_end() {
+fn an_exit_code_is_no_news_after_a_failed_request() {
     let host = Host::with_script(1, &MARKED, "sh; exit 7");
     host.patient_client(&["true"]).run().code(1).says("exit 7");
     let script = format!("{} client false || :", env!("CARGO_BIN_EXE_zhit"));
     host.patient_client(&["--hold", "--", "sh", "-c", &script])
         .run()
         .code(0);
-    let fixed = ["--local", "--reply-end", "EOS", "--handler", "sh; exit 200", "echo EOS"];
-    host.patient_client(&fixed).run().code(0);
     host.stop();
 }
 
 #[test]
+fn an_exit_code_counts_with_a_fixed_reply_end_unless_the_exit_wait_is_zero() {
+    let host = Host::new();
+    let fixed = ["--local", "--reply-end", "EOS", "--handler", "sh; exit 200", "echo EOS"];
+    host.patient_client(&fixed).run().code(1).says("exit 200");
+    let unawaited = [&["--exit-wait", "0"], &fixed[..]].concat();
+    host.patient_client(&unawaited).run().code(0);
+}
+
+#[test]
 fn a_crash_while_saving_fails_even_where_an_exit_code_would_not() {
-    let host = Host::with_script(
-        1,
-        &["--reply-end", "EOS"],
-        "while read -r _; do echo EOS; done; kill -KILL $$",
-    );
-    host.patient_client(&["x"])
+    let host = Host::with_script(1, &MARKED, "sh; kill -KILL $$");
+    let script = format!("{} client false || :", env!("CARGO_BIN_EXE_zhit"));
+    host.patient_client(&["--hold", "--", "sh", "-c", &script])
         .run()
         .code(1)
         .says("their work may not be saved");

@@ -39,6 +39,7 @@ mod tcp;
 pub(crate) mod tls;
 mod trials;
 mod under_load;
+mod verdicts;
 mod without_broker;
 
 use std::fs;

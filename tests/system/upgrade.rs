@@ -54,6 +54,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(only_a_new_worker_applies_a_new_ttl),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(a_programs_exit_reaches_its_client_with_any_mix_of_releases),
+        upgrade(a_callers_verdict_comes_from_the_release_that_serves_its_connection),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
         upgrade(an_old_operator_reloads_and_drains_a_new_host),
@@ -655,6 +656,51 @@ fn a_programs_exit_reaches_its_client_with_any_mix_of_releases(old: &str) {
         }
         host.install(NEW);
         host.stop();
+    }
+}
+
+/// The worker serves a passed connection, and the listener serves a session's.
+fn a_callers_verdict_comes_from_the_release_that_serves_its_connection(old: &str) {
+    let program = "while read -r line; do code=$line; echo ok; done; exit $code";
+    for (worker, listener) in [(old, NEW), (NEW, old)] {
+        let mut host = Host::new();
+        host.install(old);
+        host.start_broker(&[]);
+        host.install(worker);
+        host.start_worker(&["--slots", "1", "--framing", "lines", "--", "sh", "-c", program]);
+        host.wait_for_slots(1);
+        host.install(listener);
+        let address = addresses(&["listener"]).remove(0);
+        let mut tcp = host.zhit(&["listen", &address, "--insecure"]).start();
+        tcp.wait_for_stderr("is a Hit");
+        let site = SocketHost::of(host, &[]);
+        let last_of_session = || {
+            let mut first = site.connect();
+            first.choose("ttl=10m");
+            let key = first.key();
+            text(first.ask(b"0"));
+            drop(first);
+            let mut last = site.connect();
+            last.choose(&format!("hit={key}"));
+            last
+        };
+        let routes: [(&dyn Fn() -> Client, &str); 3] = [
+            (&|| site.connect(), worker),
+            (&|| Client::connect_to(&address), worker),
+            (&last_of_session, listener),
+        ];
+        for (connect, serving) in routes {
+            for (exit, verdict) in [(b"0", 0), (b"7", 1), (b"0", 0)] {
+                let mut caller = connect();
+                text(caller.ask(exit));
+                assert_eq!(caller.expects_verdict, serving == NEW);
+                if caller.expects_verdict {
+                    assert_eq!(caller.verdict().expect("a verdict").0, verdict);
+                }
+            }
+        }
+        tcp.end_by(Signal::TERM).code(0);
+        site.stop();
     }
 }
 

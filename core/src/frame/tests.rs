@@ -81,6 +81,18 @@ fn frames_are_read_in_pieces_of_any_size() {
 }
 
 #[test]
+fn a_verdict_is_told_from_its_announcement() {
+    let wire = [verdict_due(), verdict(0, ""), verdict(1, "full")].concat();
+    let given = |code, text: &str| Frame::Verdict {
+        code,
+        text: text.to_owned(),
+    };
+    let expected = vec![Frame::VerdictDue, given(0, ""), given(1, "full")];
+    assert_eq!(decode(&wire, 1), Ok(expected));
+    assert!(decode(b"V\0\0\0\x01x", 1).is_err());
+}
+
+#[test]
 fn impossible_lengths_are_refused() {
     let refused = |wire: &[u8]| decode(wire, wire.len()).expect_err("an error");
     let too_long = |length, max| format!("claims {length} bytes, at most {max} are allowed");

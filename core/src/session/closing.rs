@@ -38,10 +38,33 @@ impl Session {
         matches!(self.phase, Phase::Closing { .. })
     }
 
+    /// Whether the slot has announced that it will report its program's exit.
+    pub fn gives_verdict(&self) -> bool {
+        self.opened.as_ref().is_some_and(|opened| opened.reports_exit)
+    }
+
+    /// Like [`complete`](Self::complete), but ends even a lasting Hit, and waits for its program's exit.
+    pub const fn complete_with_verdict(&mut self) {
+        self.config.leave = Leave::Close;
+        self.config.awaits_exit = true;
+        self.complete();
+    }
+
+    /// Whether the program finished its work, or else what went wrong. This is known if the client waited for the
+    /// exit, or if the program ended the Hit by exiting.
+    pub fn verdict(&self) -> Option<Result<(), &str>> {
+        let exit = self.program_exit.as_ref()?;
+        let has_all_replies_of_hit = self.is_opener() && self.config.leave == Leave::Close;
+        Some(match exit.verdict {
+            ExitVerdict::Clean => Ok(()),
+            ExitVerdict::FailedInRequest if has_all_replies_of_hit => Ok(()),
+            ExitVerdict::Failed | ExitVerdict::FailedInRequest => Err(&exit.note),
+        })
+    }
+
     /// Whether the slot will report its program's exit, and the user wants to know it.
     fn expects_exit(&self) -> bool {
-        let is_announced = self.opened.as_ref().is_some_and(|opened| opened.reports_exit);
-        is_announced && self.config.awaits_exit && !is_planted(Bug::LeavesBeforeExit)
+        self.gives_verdict() && self.config.awaits_exit && !is_planted(Bug::LeavesBeforeExit)
     }
 
     /// Whether the client has finished, and only the program's exit decides its outcome.
@@ -105,11 +128,10 @@ impl Session {
 
     /// Ends the Hit of a client that [awaits the exit](Self::awaits_exit).
     pub(super) fn on_program_exit(&mut self, exit: ProgramExit) {
-        let has_all_replies_of_hit = self.is_opener() && self.config.leave == Leave::Close;
-        self.end(match exit.verdict {
-            ExitVerdict::Clean => Outcome::Done,
-            ExitVerdict::FailedInRequest if has_all_replies_of_hit => Outcome::Done,
-            ExitVerdict::Failed | ExitVerdict::FailedInRequest => Outcome::ProgramFailed(exit.note),
+        self.program_exit = Some(exit);
+        self.end(match self.verdict() {
+            Some(Err(note)) => Outcome::ProgramFailed(note.to_owned()),
+            _ => Outcome::Done,
         });
     }
 

@@ -31,10 +31,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
     }
     Some(match session.outcome()? {
         Outcome::Done => return None,
-        Outcome::ProgramFailed(note) => {
-            let text = format!("{}; its requests ran, but their work may not be saved", one_line(note));
-            (Exit::HandlerFailed, text)
-        }
+        Outcome::ProgramFailed(note) => failed_program(note),
         Outcome::Lost(why @ Lost::ExitUnknown(_)) => (Exit::Lost, format!("{}; {}", lost(why, zhit), ledger(session))),
         Outcome::Abandoned => (Exit::Lost, "the client abandoned the Hit".to_owned()),
         Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice, zhit)),
@@ -56,6 +53,12 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
             (Exit::Lost, text)
         }
     })
+}
+
+/// The exit code and the error message for a [verdict](Session::verdict) with this note.
+pub fn failed_program(note: &str) -> (Exit, String) {
+    let text = format!("{}; its requests ran, but their work may not be saved", one_line(note));
+    (Exit::HandlerFailed, text)
 }
 
 /// Explains why a listener disconnects its caller (rule D1).

@@ -228,6 +228,9 @@ impl Session {
         if start_over::decide(&closed, client) == Decision::StartOver && self.exchange.requests.restart() {
             return self.start_over(now);
         }
+        if closed.reason == ClosedReason::HandlerEnded {
+            self.program_exit = closed.exit;
+        }
         // A broker may remember only that the Hit has ended, and does not give the reason in answer to ATTACH.
         let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(OpenHit::is_resuming);
         let is_remembered = closed.reason == ClosedReason::Done

@@ -85,6 +85,11 @@ pub trait Io {
     /// `needs_program`.
     fn reserve_server(&mut self, needs_program: bool) -> Reserved;
 
+    /// Whether the handler that was just reserved is a program whose exit the slot reports (rule H6).
+    fn gives_verdict(&self) -> bool {
+        false
+    }
+
     /// Lends the connection to the server. Gives it back if the server does not accept loans.
     fn lend(&mut self, hit: &Hit, connection: Self::Connection) -> Result<Self::Loan, Self::Connection>;
 
@@ -163,6 +168,7 @@ impl<I: Io> CallerConnection<I> {
                 return false;
             }
         }
+        hit.set_reports_exit(io.gives_verdict());
         hit.on_client_passed(client);
         *self = match io.lend(hit, connection) {
             Ok(loan) => Self::Lent(loan),

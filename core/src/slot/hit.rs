@@ -347,6 +347,11 @@ impl Hit {
         matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
     }
 
+    /// Whether someone sees the running request's stderr even if it succeeds. A socket has no frame for that.
+    pub fn shows_stderr(&self) -> bool {
+        self.is_running_for_client() && !self.client.is_listener
+    }
+
     /// Whether the client asked to stop the running request. If so, the server is killed unless the request ends within
     /// `--kill-after`.
     pub fn may_kill(&self) -> bool {
@@ -522,6 +527,12 @@ impl Hit {
         if let Phase::Idle(next) = &mut self.phase {
             *next = NextHandler::Same;
         }
+    }
+
+    /// Sets whether the slot will report the program's exit (rule H6). An offer cannot say that, because a reload may
+    /// change the program before the caller comes.
+    pub(super) const fn set_reports_exit(&mut self, reports_exit: bool) {
+        self.opened.reports_exit = reports_exit;
     }
 
     /// Records how the program ended that served the whole Hit (rule H6). Call this before [`on_end`](Self::on_end).

@@ -144,7 +144,8 @@ fn of_lifecycle() -> Vec<Setting> {
             .help("How long the program may run after the end of its input [default: --grace]")
             .details(
                 "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
-                 that saves nothing and ignores the end of its input, such as exiftool; then no client waits for its exit.",
+                 that saves nothing and either ignores the end of its input, like exiftool, or fails there, like PlantUML. Otherwise \
+                 zhit client and the libraries wait for the exit, and report a failure.",
             ),
     ]
 }

@@ -36,7 +36,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zhit_core::protocol::message::{Channel, ProgramExit};
 use zhit_core::protocol::time::earliest;
-use zhit_core::protocol::{Moment, Status};
+use zhit_core::protocol::{HitKey, Moment, Status};
 use zhit_core::slot::Reply;
 
 use self::evidence::Evidence;
@@ -275,6 +275,7 @@ impl RunningHandler for Coprocess {
     fn begin(&mut self, context: &RequestContext<'_>, now: Moment) {
         self.process.reported.forget();
         self.process.timeout = context.timeout;
+        self.process.hit = context.hit.map(HitKey::id);
         self.remarks = Remarks::default();
         match &mut self.phase {
             Phase::Dying(why, reply) => *reply = Some((Status::Exit(BROKEN_FRAMING), why.clone())),

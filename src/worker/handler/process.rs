@@ -15,10 +15,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::process::Signal;
+use tracing::{field, warn};
 use zhit_core::health::Event;
 use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
-use zhit_core::protocol::{Moment, Status};
+use zhit_core::protocol::{HitId, HitKey, Moment, SlotId, Status};
 use zhit_core::slot::{End, Reply};
 
 use super::Remark;
@@ -33,7 +34,7 @@ use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult}
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource, Spelling};
 use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::{SpawnOptions, own_program};
-use crate::os::{family, start_dir};
+use crate::os::{family, flood, start_dir};
 use crate::sandbox::{Sandbox, SandboxEntry, explain};
 use crate::worker::scratch::Scratch;
 use crate::worker::{FixedOptions, ProgramDir};
@@ -80,8 +81,10 @@ pub struct HandlerProcess {
     #[expect(dead_code, reason = "the directory is removed when its last owner is dropped")]
     scratch: Arc<Scratch>,
     sandbox: Option<Arc<Sandbox>>,
-    /// Set for a broadcast, whose command often restarts a daemon.
-    warns_of_leftovers: bool,
+    is_broadcast: bool,
+    slot: SlotId,
+    /// The Hit that it serves, or served last.
+    pub(super) hit: Option<HitId>,
 }
 
 enum Phase {
@@ -209,7 +212,9 @@ impl HandlerProcess {
             linger: Duration::ZERO,
             scratch: Arc::clone(context.scratch),
             sandbox: context.sandbox.cloned(),
-            warns_of_leftovers: context.broadcast.is_some(),
+            is_broadcast: context.broadcast.is_some(),
+            slot: context.slot,
+            hit: context.hit.map(HitKey::id),
         })
     }
 
@@ -460,11 +465,16 @@ impl HandlerProcess {
         let output_pipes = self.output_pipes.iter().chain([self.control.output_pipe()]);
         let pipes: Vec<_> = output_pipes.filter_map(OutputPipe::fd).collect();
         let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
-        if self.warns_of_leftovers && has_ended_by_itself && self.killed_writers.is_none() {
-            done.advice
-                .extend(self.leader.kill_leftovers_and_reap(&pipes).map(Remark::warning));
-        } else {
+        if !has_ended_by_itself || self.killed_writers.is_some() {
             self.leader.kill_group_and_reap(&pipes);
+        } else if self.is_broadcast {
+            // The command often restarts a daemon, so its issuer must know.
+            let killed = self.leader.kill_leftovers_and_reap(&pipes, None);
+            done.advice.extend(killed.map(Remark::warning));
+        } else if let Some(killed) = self.leader.kill_leftovers_and_reap(&pipes, Some(family::TIMER))
+            && flood::may_log_program(now)
+        {
+            warn!(slot = %self.slot, hit = self.hit.map(field::display), "{killed}");
         }
         self.phase = Phase::Ended(exit);
     }

@@ -22,7 +22,7 @@ use crate::sockets::{failure, keep_tail};
 use crate::worker::process::calls::Call;
 use crate::worker::server::loan::{Answered, AnsweredRequest};
 
-/// How many bytes of its handler's standard error are logged for a failed request.
+/// How many bytes of its handler's standard error are logged for a request.
 const STDERR_BYTES: usize = 2048;
 
 /// The client of a Hit, as its slot knows it.
@@ -65,6 +65,8 @@ pub(in crate::worker) struct Journal {
     hit: HitId,
     /// The tail of the current handler's standard error.
     stderr: BytesMut,
+    /// Whether the handler wrote any of that, and not only zhit.
+    has_written_stderr: bool,
     /// `None` without `--record`, and after the last request.
     buffer: Option<RecordingBuffer>,
     /// `None` without an access log.
@@ -94,6 +96,7 @@ impl Journal {
             slot,
             hit,
             stderr: BytesMut::new(),
+            has_written_stderr: false,
             buffer: journals
                 .recorder
                 .clone()
@@ -166,6 +169,16 @@ impl Journal {
 
     /// The handler produced output.
     pub(in crate::worker) fn on_output(&mut self, channel: Channel, bytes: &Bytes) {
+        self.has_written_stderr |= channel == Channel::Stderr;
+        self.keep_output(channel, bytes);
+    }
+
+    /// zhit added these lines to the handler's stderr.
+    pub(in crate::worker) fn on_remarks(&mut self, lines: &Bytes) {
+        self.keep_output(Channel::Stderr, lines);
+    }
+
+    fn keep_output(&mut self, channel: Channel, bytes: &Bytes) {
         if channel == Channel::Stderr {
             keep_tail(&mut self.stderr, bytes, STDERR_BYTES);
         }
@@ -224,7 +237,11 @@ impl Journal {
         if status.is_some() || crash.is_some() || hit.is_running_for_client() {
             self.results.on_end(&self.journals.health, now, status, crash);
         }
+        let has_written_stderr = std::mem::take(&mut self.has_written_stderr);
         if is_ok {
+            if has_written_stderr && !hit.shows_stderr() {
+                self.log_stderr(now, seq);
+            }
             self.stderr.clear();
         }
         let stderr = self.stderr.split();
@@ -384,6 +401,13 @@ impl Journal {
     fn add_unanswered(&mut self) {
         if let Some((at, request)) = self.unanswered.take() {
             self.add(at, Event::Request(request));
+        }
+    }
+
+    fn log_stderr(&self, now: Moment, seq: u64) {
+        let text = String::from_utf8_lossy(self.stderr.trim_ascii());
+        if !text.is_empty() && flood::may_log_program(now) {
+            warn!(slot = %self.slot, hit = %self.hit, "request {seq} wrote to stderr: {}", one_line(&text));
         }
     }
 

@@ -85,6 +85,10 @@ impl Io for CallerIo {
         self.runner.reserve(needs_program)
     }
 
+    fn gives_verdict(&self) -> bool {
+        self.runner.reports_exit()
+    }
+
     fn lend(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Result<Self::Loan, Self::Connection> {
         if handover.framing == SocketFraming::Raw {
             return Err((connection, handover));

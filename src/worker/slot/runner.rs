@@ -8,7 +8,7 @@ use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
 use zhit_core::protocol::limits::LAST_GRACE;
-use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
+use zhit_core::protocol::message::{Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::connection::Reserved;
@@ -469,7 +469,7 @@ impl HandlerRunner {
         }
         let remarks = Bytes::from(Remark::lines(remarks));
         if let Some(journal) = &mut self.journal {
-            journal.on_output(Channel::Stderr, &remarks);
+            journal.on_remarks(&remarks);
         }
         hit.on_remark(remarks);
     }

@@ -10,6 +10,7 @@ use support::host::{Host, Process};
 use support::site::server;
 
 use super::tls::Tls;
+use super::verdicts::SAVES;
 
 const WISH: &[u8] = b"label=\tkeep\nlabel=\n";
 const TOKEN: &[u8] = b"12345678";
@@ -130,6 +131,34 @@ fn each_hit_on_a_kept_connection_starts_afresh_and_frees_its_slot() {
         assert!(caller.resume());
     }
     drop(caller);
+    site.stop();
+}
+
+fn check_verdicts(stream: impl Read + Write) {
+    let (mut caller, _) = Caller::wish(stream);
+    for (last, code) in [("exit 7", 1_u32), ("exit 0", 0)] {
+        caller.send(b'E', last.as_bytes());
+        assert_eq!(caller.receive(), Some((b'V', Vec::new())));
+        caller.reply();
+        caller.send(b'V', b"");
+        let (kind, verdict) = caller.receive().expect("a verdict");
+        assert_eq!((kind, &verdict[..4]), (b'V', &code.to_be_bytes()[..]));
+        caller.send(b'Q', b"");
+        assert!(caller.resume());
+    }
+}
+
+#[test]
+fn a_connection_is_kept_after_a_verdict() {
+    let host = || Host::with_script(1, &["--framing", "lines"], SAVES);
+    let site = Site::new(host(), &["--insecure"]);
+    check_verdicts(site.dial());
+    site.stop();
+    let host = host();
+    let tls = Tls::new(&host.room()).expect("certificates");
+    let flags: Vec<&str> = tls.listener_flags.iter().map(String::as_str).collect();
+    let site = Site::new(host, &flags);
+    check_verdicts(StreamOwned::new(tls.client(), site.dial()));
     site.stop();
 }
 

@@ -1,7 +1,7 @@
 //! Judges how a co-process ended (rule H6). Many programs save their work only at the end of their input, when every
 //! request has long been answered.
 //!
-//! `zhit client` waits for the verdict. Callers on a socket have left by then, so failures also go to the log.
+//! Not every client waits for the verdict, so failures also go to the log.
 
 use humantime::format_duration;
 use tracing::warn;
@@ -87,12 +87,9 @@ impl Coprocess {
         None
     }
 
-    /// Whether a nonzero exit code is no news. sqlite3 repeats errors that its caller has already handled. A program
-    /// with a fixed `--reply-end` takes the end of its input for a broken request, which makes `plantuml` exit with
-    /// 200.
+    /// Whether a nonzero exit code is no news. sqlite3 repeats errors that its caller has already handled.
     fn is_failure_expected(&self) -> bool {
         let is_last_reply_failed = matches!(&self.phase, Phase::ReadingRest((status, _), _) if !status.is_ok());
-        let has_fixed_end = matches!(&self.framing, Ends::Marked(marks) if !marks.has_mark());
-        self.evidence.has_failed_request || is_last_reply_failed || has_fixed_end
+        self.evidence.has_failed_request || is_last_reply_failed
     }
 }

@@ -28,6 +28,8 @@ pub struct Client {
     stream: UnixStream,
     decoder: Decoder,
     input: Bytes,
+    /// Whether zhit has announced a verdict on the Hit's program.
+    pub expects_verdict: bool,
 }
 
 impl Client {
@@ -56,6 +58,7 @@ impl Client {
             stream,
             decoder: Decoder::default(),
             input: Bytes::new(),
+            expects_verdict: false,
         }
     }
 
@@ -107,7 +110,21 @@ impl Client {
         rest
     }
 
-    /// Reads the next reply. Skips progress reports.
+    /// Asks for the announced verdict, and returns its code and text, or else why the Hit was lost.
+    #[track_caller]
+    pub fn verdict(&mut self) -> Result<(u32, String), Option<Over>> {
+        assert!(self.expects_verdict, "no verdict was announced");
+        // If the program has ended by itself, writing fails, and the verdict has already arrived.
+        self.write_raw(&frame::verdict_due());
+        match self.next() {
+            Some(Frame::Verdict { code, text }) => Ok((code, text)),
+            Some(Frame::Over(over)) => Err(Some(over)),
+            Some(other) => panic!("expected a verdict, got {other:?}"),
+            None => Err(None),
+        }
+    }
+
+    /// Reads the next reply. Skips progress reports and verdicts.
     pub fn reply(&mut self) -> Reply {
         let mut body = Vec::new();
         loop {
@@ -120,7 +137,7 @@ impl Client {
                 }
                 Some(Frame::Failed { code, text }) => return Reply::Failed(code, text),
                 Some(Frame::Over(over)) => return Reply::Over(over),
-                Some(Frame::Progress(_)) => {}
+                Some(Frame::Progress(_) | Frame::Verdict { .. }) => {}
                 Some(other) => panic!("a client must not get {other:?}"),
                 None => return Reply::End,
             }
@@ -153,8 +170,14 @@ impl Client {
     /// Reads the next frame, or a piece of a body. Returns `None` at the end of the connection.
     pub fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some(frame) = self.decoder.next(&mut self.input).expect("cannot decode a frame") {
-                return Some(frame);
+            match self.decoder.next(&mut self.input).expect("cannot decode a frame") {
+                Some(Frame::VerdictDue) => {
+                    assert!(!self.expects_verdict, "a verdict was announced twice");
+                    self.expects_verdict = true;
+                    continue;
+                }
+                Some(frame) => return Some(frame),
+                None => {}
             }
             let mut bytes = vec![0; 256 * 1024];
             match self.stream.read(&mut bytes) {
