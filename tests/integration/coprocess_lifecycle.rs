@@ -307,6 +307,9 @@ fn a_cancel_interrupts_the_request_and_the_hit_continues() {
     caller.write_all(&frame::cancel(1)).unwrap();
     caller.write_all(&request("echo $x >$ROOM/state")).unwrap();
     assert_eq!(host.wait_for_file("state"), "interrupted");
+    let mut announcement = [0; frame::HEAD_BYTES];
+    caller.read_exact(&mut announcement).unwrap();
+    assert_eq!(announcement, frame::verdict_due()[..]);
     let mut head = [0; frame::HEAD_BYTES + 4];
     caller.read_exact(&mut head).unwrap();
     assert_eq!(

@@ -31,6 +31,22 @@ server  53 00 00 00 08  00 00 00 00 00 00 00 01                     S, request 1
 server  46 00 00 00 0d  00 00 00 7d  63 61 6e 63 65 6c 6c 65 64     F, code 125, \"cancelled\"
 ";
 
+/// A conversation with a program that echoes a line, and exits with 0 at the end of its input.
+const VERDICT: &str = "\
+client  45 00 00 00 01  77                                          E, 1 byte: \"w\"
+server  56 00 00 00 00                                              V, empty: a verdict will follow
+server  45 00 00 00 01  77                                          E, 1 byte: \"w\"
+client  56 00 00 00 00                                              V, empty: end the Hit
+server  56 00 00 00 04  00 00 00 00                                 V, code 0
+";
+
+fn play_verdict() -> BTreeSet<char> {
+    let site = SocketHost::of(Host::serving(1, &["--framing", "lines", "--", "cat"]), &[]);
+    let types = play(&mut connect(&site.path()), VERDICT);
+    site.stop();
+    types
+}
+
 fn connect(path: &Path) -> UnixStream {
     let stream = UnixStream::connect(path).expect("a listener");
     stream
@@ -208,6 +224,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
         .code(0);
 
     types.extend(play_label_and_wait());
+    types.extend(play_verdict());
     types.insert(play_ready(&manual));
     assert_eq!(types, types_of(&manual), "every type of the table");
     any_pool.end_by(rustix::process::Signal::TERM).code(0);
