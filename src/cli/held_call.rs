@@ -29,7 +29,8 @@ pub(super) fn hit_of(words: &[OsString], variable: Option<OsString>) -> Option<H
             .split_once('=')
             .map_or((&*word, None), |(flag, value)| (flag, Some(value)))
         {
-            ("--call" | "--last", _) => is_call = true,
+            ("--call" | "--new" | "--last", _) => is_call = true,
+            ("--local", _) => return None,
             ("--hit", Some(name)) => hit = Some(name.to_owned()),
             // An unset and unquoted variable leaves --hit without a value.
             ("--hit", None) => hit = words.next_if(|next| !next.starts_with('-')).map(String::from).or(hit),
@@ -55,7 +56,9 @@ mod tests {
             ("client --call f --hit OTHER", Some(other)),
             ("client --hit=OTHER --call f", Some(other)),
             ("client --hit bad --call f", None),
+            ("client --methods --new a=1", Some(held)),
             ("client --methods", None),
+            ("client --call f --local", None),
             ("client --hold -- zhit client --call f", None),
             ("broadcast --pool client --call f", None),
         ] {

@@ -27,6 +27,9 @@ use crate::term::exit::READER_LEFT;
 const HAS_TURN: u8 = b'T';
 /// The call is about to exit without a failure.
 const SUCCEEDS: u8 = b'S';
+/// The call is about to exit because stdout's reader has left, as with `| head`. If the call had its turn, the slot
+/// knows whether that cut it short. Otherwise it was only printing its error.
+const LOST_READER: u8 = b'L';
 /// The call wants to commit. The holder repeats this byte if it may, and disconnects otherwise.
 const MAY_COMMIT: u8 = b'C';
 
@@ -78,13 +81,13 @@ pub(super) fn on_turn() {
     }
 }
 
-/// Call this before the process exits. If stdout's reader has left, as with `| head`, the slot knows whether that cut
-/// the call short.
+/// Call this before the process exits.
 pub fn end_call(exit: Exit) {
-    if let Some(holder) = HOLDER.get()
-        && matches!(exit, Exit::Success | READER_LEFT)
-    {
-        tell(holder, &[SUCCEEDS]);
+    let Some(holder) = HOLDER.get() else { return };
+    match exit {
+        Exit::Success => tell(holder, &[SUCCEEDS]),
+        READER_LEFT => tell(holder, &[LOST_READER]),
+        _ => {}
     }
 }
 
@@ -195,7 +198,7 @@ impl Tally {
                 };
                 *stage = match (*stage, report) {
                     (Stage::Stranger, proof) if proof == self.proof => Stage::Waiting,
-                    (Stage::Stranger, _) | (_, [SUCCEEDS]) => Stage::Gone,
+                    (Stage::Stranger, _) | (_, [SUCCEEDS]) | (Stage::HadTurn, [LOST_READER]) => Stage::Gone,
                     (_, [HAS_TURN]) => Stage::HadTurn,
                     (_, [MAY_COMMIT]) => Stage::WantsToCommit,
                     (_, []) => {
@@ -235,6 +238,8 @@ mod tests {
         for (knows_key, reports, has_exited, allows_commit) in [
             (true, &[HAS_TURN, SUCCEEDS][..], true, true),
             (true, &[HAS_TURN, b'?', SUCCEEDS], true, true),
+            (true, &[HAS_TURN, LOST_READER], true, true),
+            (true, &[LOST_READER], true, false),
             (true, &[HAS_TURN], false, true),
             (true, &[HAS_TURN], true, false),
             (true, &[], false, false),

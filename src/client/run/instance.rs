@@ -105,7 +105,8 @@ impl Client {
         let has_ended = session.outcome().is_some();
         match session.earlier_calls() {
             Some(mut calls) if session.is_open() => {
-                calls.has_failed |= tally.is_some_and(|tally| !tally.allows_commit());
+                // A class without `__exit__` is closed either way, and the holder must learn whether that fails.
+                calls.has_failed |= calls.may_roll_back() && tally.is_some_and(|tally| !tally.allows_commit());
                 Some(Ok(calls.end()))
             }
             // Another client still has the Hit, but there is no instance to close.

@@ -87,6 +87,11 @@ BUSY_CALL = """mkfifo out; zhit client --call large --into out & exec 3<out; hea
     zhit client --wait 100ms --call read; [ $? = 5 ] || exit 9
     cat <&3 >/dev/null; wait $! || exit 8"""
 
+# The second call cannot even print that it is busy, because its pipe has no reader.
+BUSY_UNREAD_CALL = """mkfifo held unread; zhit client --call large --into held & exec 3<held; head -c 1 <&3
+    exec 4<>unread 5>unread 4<&-; zhit client --json --wait 100ms --call read >&5
+    cat <&3 >/dev/null; wait $! || exit 8"""
+
 
 @pytest.mark.parametrize(
     ("name", "rest", "code", "seen"),
@@ -105,6 +110,8 @@ BUSY_CALL = """mkfifo out; zhit client --call large --into out & exec 3<out; hea
         ("unwritable", "zhit client --call read --into missing/file; true", 1, "Lost"),
         ("explicit-hit", 'env -u ZHIT_HIT zhit client --hit "$ZHIT_HIT" --call read :={; true', 1, "Lost"),
         ("busy", BUSY_CALL, 1, "Lost"),
+        ("busy-unread", BUSY_UNREAD_CALL, 1, "Lost"),
+        ("constructor", "zhit client --new :=@missing --methods; true", 1, "Lost"),
         ("killed-early", f"{UNSENT_CALL}; kill -9 $!; wait", 1, "Lost"),
         ("outliving", UNSENT_CALL, 1, "Lost"),
         ("help", "zhit client --call read --help", 0, "no error"),
@@ -176,6 +183,12 @@ def test_hold_commits_after_a_reload_has_replaced_a_program_with_a_server():
 
 def test_hold_fails_if_its_commit_fails(client):
     client.fails("--hold", "--", "sh", "-c", "zhit client --new =refused --new commits:=false --call read", says=("cannot commit",))
+
+
+def test_hold_reports_a_failed_close_after_a_call_that_was_never_sent(site):
+    site.worker("--pool", "unsaved", "--server", "--", *host("Unsaved"), env=PYTHON_PATH)
+    script = "zhit client --call edit; zhit client --call edit :=@missing || true"
+    Client(site, "--pool", "unsaved").fails("--hold", "--", "sh", "-c", script, says=("cannot save",))
 
 
 def test_hold_accepts_a_handled_failure_if_no_instance_can_roll_back(client):

@@ -119,3 +119,11 @@ class Transaction:
 
     def fail(self) -> None:
         raise Broken("as you asked")
+
+
+class Unsaved:
+    def edit(self) -> None:
+        pass
+
+    def close(self) -> None:
+        raise Broken("cannot save")
