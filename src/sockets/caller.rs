@@ -80,6 +80,8 @@ enum Verdict {
     Announced,
     /// The client has ended the Hit, and waits for the program's exit.
     Awaited,
+    /// `--idle` has ended the Hit. The client learns that together with the verdict, which it needs when it closes.
+    AfterIdle,
 }
 
 /// Whether the Hit is over for the client.
@@ -271,6 +273,11 @@ impl Caller {
             self.on_hangup(now, session, out);
         }
         let is_late = self.late_at().is_some_and(|at| at <= now);
+        if self.idle_at(session).is_some_and(|at| at <= now) && self.can_await_verdict(session) {
+            self.verdict = Verdict::AfterIdle;
+            session.complete_with_verdict();
+            session.flush(now, out);
+        }
         if session.outcome().is_none() && (is_late || self.idle_at(session).is_some_and(|at| at <= now)) {
             let text = if is_late {
                 LATE_UPLOAD.to_owned()
@@ -297,8 +304,17 @@ impl Caller {
         }
     }
 
+    /// Whether the client is between two requests of a Hit that ends with its connection, and expects a verdict.
+    fn can_await_verdict(&self, session: &Session) -> bool {
+        let is_busy = session.is_outstanding() || session.is_mid_request() || self.has_unsent();
+        let ends_hit = session.outcome().is_none() && session.config.leave == Leave::Close;
+        self.verdict == Verdict::Announced && ends_hit && !is_busy && self.stream.unwritten() == 0
+    }
+
     /// Tells the client how its program and its Hit ended.
     fn tell_outcome(&mut self, session: &Session) {
+        let idle =
+            (self.verdict == Verdict::AfterIdle).then(|| over(session, Exit::Deadline, self.describe_idle(session)));
         if self.verdict != Verdict::Unannounced
             && let Some(verdict) = session.verdict()
         {
@@ -313,7 +329,7 @@ impl Caller {
             }
         }
         let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
-        match wrong.or_else(|| ending(session, Path::new(""))) {
+        match wrong.or(idle).or_else(|| ending(session, Path::new(""))) {
             Some(over) => self.end(&over),
             None => self.close(),
         }
@@ -622,7 +638,8 @@ impl Caller {
 
     /// When the Hit expires if the client neither sends nor reads. `None` while the client is waiting for the handler.
     fn idle_at(&self, session: &Session) -> Option<Moment> {
-        let works = (session.is_outstanding() && !session.is_mid_request()) || self.verdict == Verdict::Awaited;
+        let awaits_verdict = matches!(self.verdict, Verdict::Awaited | Verdict::AfterIdle);
+        let works = (session.is_outstanding() && !session.is_mid_request()) || awaits_verdict;
         let waits = works && self.stream.unwritten() == 0;
         if waits {
             return None;

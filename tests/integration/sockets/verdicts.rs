@@ -132,7 +132,8 @@ fn a_program_that_ends_by_itself_gives_its_verdict_unasked() {
                 site.connect()
             };
             text(caller.ask(format!("exit {code}").as_bytes()));
-            site.host.wait_for_slots(1);
+            // The broker may not know a Hit that began as an offer, so an idle slot would prove nothing.
+            eventually("the verdict", || caller.has_input().then_some(()));
             let (verdict, why) = caller.verdict().expect("a verdict");
             assert_eq!((verdict, why.contains("exit 7")), (u32::from(code != 0), code != 0));
             assert_eq!(caller.over().code, 6);
@@ -196,6 +197,23 @@ fn waiting_for_the_verdict_is_not_idling() {
     text(caller.ask(b"sleep 2"));
     assert_eq!(caller.verdict(), Ok((0, String::new())));
     drop(caller);
+    site.stop();
+}
+
+#[test(wide("real time"))]
+fn a_caller_that_has_idled_still_gets_its_verdict() {
+    let site = SocketHost::of(Host::with_script(1, &LINES, SAVES), &["--idle", "200ms"]);
+    let idle_after = |last: &[u8]| {
+        let mut caller = site.connect();
+        text(caller.ask(last));
+        eventually("the end of the Hit", || caller.has_input().then_some(()));
+        caller
+    };
+    assert_eq!(idle_after(b":").verdict(), Ok((0, String::new())));
+    let failed = idle_after(b"echo disk full >&2; exit 7").verdict();
+    assert_eq!(failed, Ok((1, FAILED_SAVE.to_owned())));
+    let over = idle_after(b":").over();
+    assert!(over.code == 124 && over.text.contains("sent no request"), "{over:?}");
     site.stop();
 }
 
