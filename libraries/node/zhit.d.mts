@@ -318,7 +318,8 @@ export declare class Instance {
     static open(hit: Hit | string, args?: readonly unknown[], kwargs?: NamedArguments, options?: AskOptions): Promise<Instance>;
     /**
      * Creates the instance, passes it to `work`, and closes it, like Python's `with`. If the class has `__exit__`, a normal
-     * end commits or throws. An exception rolls back, and passes unchanged. It resumes a session as `open` does.
+     * end commits or throws. An exception rolls back, and passes unchanged. It resumes a session as `open` does, but
+     * refuses a class with `__exit__` if the Hit has a `ttl`.
      *
      * @template T
      * @param {Hit | string} hit A new Hit, or the addresses for one.

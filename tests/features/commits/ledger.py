@@ -7,7 +7,13 @@ import time
 import zhit
 
 
+class Receipt:
+    """Callers get a handle for it."""
+
+
 class Plain:
+    handles = (Receipt,)
+
     def __init__(self):
         self._label = zhit.label()
         self._has_work = False
@@ -19,6 +25,9 @@ class Plain:
     def pay(self):
         self._has_work = True
         self._note("pay")
+
+    def receipt(self):
+        return Receipt()
 
     def fail(self):
         raise KeyError("no such account")

@@ -46,6 +46,8 @@ def parse(table):
 
 # `opened` and `unopened` are outside a block, with and without an explicit `open`. `session` is a session's last Hit outside a block.
 # The callers catch a `timeout` or `cancel` inside the block. Other errors leave it: the caller's (`throw`), a method's (`fail`), a `crash`.
+# `restore` and `as` make no call, but show that the server has methods. `gone` does the former in a session that has already ended.
+# `ttl-block` resumes a session with a `ttl`. After it, a last Hit commits whatever the session holds.
 EXPECTED = parse("""
     block         | normal  | Bank     | pay commit       | ok
     block         | throw   | Bank     | pay rollback     | own error
@@ -79,6 +81,13 @@ EXPECTED = parse("""
     session       | throw   | Bank     | pay rollback     | refused
     session       | normal  | FullFile | pay pay close    | OSError
     session       | normal  | Plain    | pay pay          | ok
+    session       | restore | Bank     | pay rollback     | ok
+    session       | restore | FullFile | pay close        | OSError
+    session       | as      | Bank     | pay rollback     | ok
+    session       | as      | FullFile | pay close        | OSError
+    session       | gone    | Bank     | pay rollback     | ok
+    ttl-block     | normal  | Bank     | pay commit       | refused
+    ttl-block     | no-call | Bank     | pay commit       | refused
 """)
 
 # Needed by: 0.18.0, which runs a marked call, and announces `close` only in its reply to `open`.
@@ -95,14 +104,23 @@ UNANNOUNCED = {
     for client in (".NET", ".NET async", "Java")
     for place in ("session-block", "session")
 }
+# Only Node lets a block with a `ttl` begin, and relies on the server to refuse its first call.
+UNREFUSED = {("Node", Scene("ttl-block", "normal", "Bank")): ("pay pay commit", "refused")}
 
 
 def can_play(client, scene):
     if client in ("Python", "asyncio"):  # A pool has no sessions, and no instance outside a block.
         return scene.place == "block"
-    if client in ("Node", "PHP") and scene.place == "unopened":
+    if client in ("Node", "PHP") and (scene.place == "unopened" or scene.ending == "gone"):  # They always open, which checks a session.
         return False
+    if scene.ending == "as":
+        return client.startswith(".NET")
     return not (client == "PHP" and scene.ending == "cancel")
+
+
+def is_old(scene):
+    """Needed by: 0.18.0, whose clients cannot all end a session in a block or wait for its end, which these scenes do to clean up."""
+    return scene.place != "ttl-block" and scene.ending != "gone"
 
 
 def command_of(client, tree):
@@ -147,7 +165,7 @@ class Servers:
         """Runs all scenes of a client in one process."""
         command = command_of(client, tree)
         for seconds in limits(0.25):
-            labels = {scene: next(self.labels) for scene in EXPECTED if can_play(client, scene)}
+            labels = {scene: next(self.labels) for scene in EXPECTED if can_play(client, scene) and (tree == ROOT or is_old(scene))}
             scenes = [f"{scene.cls}.sock,{label},{scene.place},{scene.ending}" for scene, label in labels.items()]
             seen = self.site.run(*command, f"{seconds}s", *scenes).splitlines()
             if "Failed 124" not in seen:  # The callers catch the timeout of the call that is meant to hang.
@@ -223,7 +241,7 @@ def test_every_client_commits_by_the_same_rule(servers):
 
 @pytest.mark.needs("git")
 def test_every_client_commits_by_the_same_rule_with_the_previous_servers(previous_servers):
-    assert differences("with the previous servers", table_of(previous_servers, ROOT), WITH_PREVIOUS_SERVER) == UNANNOUNCED
+    assert differences("with the previous servers", table_of(previous_servers, ROOT), WITH_PREVIOUS_SERVER) == UNANNOUNCED | UNREFUSED
 
 
 @pytest.mark.needs("git")

@@ -37,11 +37,11 @@ await expect("RuntimeError");
 await assert.rejects(Instance.with(orders, ["unsaveable"], {}, fail), isOwn);
 await expect("RuntimeError");
 
-// A session outlives its connection, so disconnecting would not roll it back.
+// Only a session's last web request can commit, so a block with a ttl never runs.
 const session = new Hit(orders, { ttl: "10m" });
-await assert.rejects(transaction(fail, session), isOwn);
+await assert.rejects(transaction(fail, session), { name: "TypeError", message: /with a ttl/ });
 await new Hit(orders, { hit: session.key }).close();
-await expect("RuntimeError");
+await expect("Lost");
 
 // A normal end that cannot commit throws.
 for (const [work, outcome] of [

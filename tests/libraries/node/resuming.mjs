@@ -20,7 +20,7 @@ for (const [address, open] of [
   assert.equal(await first.restore(text).call("name"), "tea");
   await first.close();
 
-  // Neither of the next two web requests releases the handle by closing.
+  // None of the next three web requests releases the handle by closing.
   await Instance.with(new Hit(address, { ttl, hit: session.key }), [], {}, async (second) => {
     assert.equal(await second.call("name_of", [thing]), "tea");
     assert.equal(second.restore(text).save(), text);
@@ -28,6 +28,7 @@ for (const [address, open] of [
       assert.throws(() => second.restore(wrong), /malformed/);
     }
   });
+  await Instance.with(new Hit(address, { ttl, hit: session.key }), [], {}, () => {});
   const third = await open(new Hit(address, { ttl, hit: session.key }));
   const restored = third.restore(text);
   assert.equal(restored.class, thing.class);
@@ -73,7 +74,6 @@ for (const [end, outcome] of [
   [(resume) => assert.rejects(Instance.with(resume(), [], {}, fail), RangeError), "RuntimeError"],
   [(resume) => Instance.with(resume(), [], {}, () => {}), "commit"],
   [(resume) => Instance.open(resume()).then((open) => assert.rejects(name(open), /Instance\.with/)), "Lost"],
-  [(resume) => Instance.with(resume({ ttl }), [], {}, name).then(() => resume().close()), "commit"],
   [(resume) => Instance.open(resume()).then((open) => open.close()), "RuntimeError"],
 ]) {
   await end(await begin(orders, { name: "tea" }));

@@ -64,13 +64,17 @@ function cleanup(string $address): void
     block('own', $address, fn ($shop) => [$shop->call('spoil'), throw new Error('own')]);
 
     // The last web request has seen no handle.
-    $first = new Hit($address, ttl: 600);
-    $shop = Instance::open($first);
-    $shop->call('spoil')?->save();
-    $shop->close();
-    $shop = Instance::open(new Hit($address, hit: $first->key));
+    $resume = function () use ($address): Instance {
+        $first = new Hit($address, ttl: 600);
+        $shop = Instance::open($first);
+        $shop->call('spoil')?->save();
+        $shop->close();
+        return Instance::open(new Hit($address, hit: $first->key));
+    };
+    $shop = $resume();
     $shop->call('note', 'a');
     report('session', fn () => $shop->close());
+    report('no call', fn () => $resume()->close());
 }
 
 /** The program exits with the number in its last request. It ignores the end of its input after "hang". */

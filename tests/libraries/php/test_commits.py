@@ -54,8 +54,8 @@ def test_the_last_hit_of_a_session_follows_the_same_rule(site):
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_closing_throws_the_error_of_the_cleanup_unless_an_exception_leaves_the_block(site, language):
     serve(site, language, "Journal")
-    block, own, session = run(site, "cleanup")
-    assert "disk full" in block and "disk full" in session
+    block, own, session, no_call = run(site, "cleanup")
+    assert "disk full" in block and "disk full" in session and "disk full" in no_call
     assert own == "own: Error: own"
 
 

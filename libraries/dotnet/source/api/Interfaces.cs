@@ -10,6 +10,7 @@
 public T As<T>()
     where T : class
 {
+    _hasMethods = true;
     return Proxy.Create<T>(new Remote(this, null));
 }
 

@@ -15,6 +15,7 @@ public Handle Restore(string text)
         throw new ArgumentException("cannot restore the handle: it belongs to another Hit; resume its session with the option hit", "text");
     }
 
+    _hasMethods = true;
     return new Handle(new Lease(this, long.Parse(parts.Groups[2].Value, CultureInfo.InvariantCulture)), parts.Groups[3].Value);
 }
 

@@ -7,7 +7,7 @@
 /// <param name="arguments">The arguments of a Python class, as for <see cref="Open"/>. A resumed session already has its instance, and takes none.</param>
 /// <returns>What the block returned.</returns>
 /// <exception cref="Lost">The Hit ended before it could commit, or its last call timed out, was cancelled or is still running.</exception>
-/// <exception cref="InvalidOperationException">The class has <c>__exit__</c> and the Hit has a ttl, so it cannot commit yet.</exception>
+/// <exception cref="InvalidOperationException">The Hit has a ttl, and resumes a session or has a class with <c>__exit__</c>.</exception>
 /// <remarks>It also has the errors of <see cref="Open"/> and <see cref="Close"/>.</remarks>
 public T With<T>(Func<T> block, params object[] arguments)
 {

@@ -9,6 +9,12 @@ private static ArgumentException AsynchronousWith()
     return new ArgumentException("cannot run an asynchronous block in With: it would commit before the block has finished; use WithAsync");
 }
 
+private static InvalidOperationException WithTooEarly()
+{
+    return new InvalidOperationException(
+        "cannot use With on a Hit with a ttl: __exit__ runs only when the session ends; use With in the session's last web request");
+}
+
 private static void RequireSynchronous(Delegate block, Type result)
 {
     if (IsAsynchronous(NotNull(block, "block")) || IsTask(result))
@@ -36,6 +42,11 @@ private bool BeginWith(object[] arguments)
     }
 
     var isResumed = LineOfOption("hit") != null;
+    if (isResumed && _keepsSession)
+    {
+        throw WithTooEarly();
+    }
+
     if (isResumed && (arguments == null || !Array.TrueForAll(arguments, argument => argument is CancellationToken)))
     {
         throw new ArgumentException("cannot pass arguments to a resumed session: it already has its instance; pass them in its first web request");
@@ -150,7 +161,6 @@ private void LearnEnding(RequestWriter request, ReplyReader reply)
 
     if (hasExit && _isInBlock && _keepsSession)
     {
-        throw new InvalidOperationException(
-            "cannot use With on a Hit with a ttl: __exit__ runs only when the session ends; use With in the session's last web request");
+        throw WithTooEarly();
     }
 }

@@ -31,19 +31,20 @@ public Zhit open(Object... args) throws IOException {
  * @throws E if {@code work} throws it
  * @throws Lost if the Hit ended before it could commit, or if its last call timed out, was cancelled or is still running
  * @throws IOException as for {@link #open} and {@link #close}
- * @throws IllegalStateException if the class has {@code __exit__} and the Hit has a {@code ttl}, because only the last web request commits
+ * @throws IllegalStateException if the Hit has a {@code ttl}, and resumes a session or has a class with {@code __exit__}
  */
 public <T, E extends Exception> T with(Work<T, E> work, Object... args) throws E, IOException {
     Objects.requireNonNull(work, "work");
     isInBlock = true;
     T result;
     try {
-        if (!endsSession || !new Arguments("open", args).isEmpty()) {
+        boolean continuesSession = keepsSession && resumedKey != null;
+        if (!continuesSession && (!endsSession || !new Arguments("open", args).isEmpty())) {
             open(args);
         }
-        if (hasExit && keepsSession) {
+        if (continuesSession || (hasExit && keepsSession)) {
             throw new IllegalStateException("cannot use with on a Hit with ttl: __exit__ would not run at the end of the block; "
-                    + "call open, and use with in the session's last web request");
+                    + "use with in the session's last web request");
         }
         result = work.run();
         if (mayHaveExit()) {

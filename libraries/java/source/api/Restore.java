@@ -12,6 +12,7 @@ public Handle restore(String text) {
     } else if (sessionKey() == null || !parts.group(1).equals(sessionHash())) {
         throw new IllegalArgumentException("cannot restore the handle: it belongs to another Hit; resume its session with the option hit");
     }
+    hasRestored = true;
     return new Handle(new Reference(Long.parseLong(parts.group(2)), parts.group(3)));
 }
 

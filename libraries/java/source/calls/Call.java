@@ -106,7 +106,7 @@ private final class Call {
         }
         if (asksForEnding) {
             if (reply.isSet("close")) {
-                hasCleanup = true;
+                canCloseFail = true;
             }
             if (hasExit || reply.isSet("close") || reply.hasValue()) { // After any other error, the instance may not exist yet.
                 mustAskForEnding = false;

@@ -7,7 +7,7 @@ private final class Reference {
     Reference(long number, String kind) {
         this.number = number;
         this.kind = kind;
-        hasCleanup |= kind.startsWith("native:");
+        hasNativeObjects |= kind.startsWith("native:");
     }
 
     Call begin(String action) {

@@ -5,6 +5,11 @@ using System.Linq;
 using System.Threading;
 using System.Threading.Tasks;
 
+public interface ILedger
+{
+    void Pay();
+}
+
 internal static class Caller
 {
     private static bool s_isAsync;
@@ -35,29 +40,52 @@ internal static class Caller
                 Zhit.Raised raised => raised.Name,
                 Zhit.Failed failed => $"Failed {failed.Code}",
                 Zhit.Lost => "Lost",
-                _ => error.Message.Contains(".With") ? "refused" : error.GetType().Name,
+                _ => error.Message.Contains(".With") || error.Message.Contains("use With") ? "refused" : error.GetType().Name,
             };
         }
     }
 
     private static async Task RunAsync(string address, string label, string place, string ending)
     {
-        string key = null;
-        if (place is "session" or "session-block")
+        string key = null, receipt = null;
+        if (place is "session" or "session-block" or "ttl-block")
         {
             using var first = new Zhit(address, label: label, ttl: "10m");
             await CallAsync(first, "pay");
             key = first.Key;
+            receipt = ending is "restore" or "gone" ? first.Call<Zhit.Handle>("receipt").Save() : null;
         }
 
-        var hit = new Zhit(address, label: label, hit: key, timeout: ending == "timeout" ? s_timeout : null);
+        if (ending == "gone")
+        {
+            using var earlier = new Zhit(address, label: label, hit: key);
+            earlier.Restore(receipt);
+        }
+
+        var ttl = place == "ttl-block" ? "10m" : null;
+        var hit = new Zhit(address, label: label, hit: key, ttl: ttl, timeout: ending == "timeout" ? s_timeout : null);
         try
         {
-            await (place is "block" or "session-block" ? InBlockAsync(hit, place, ending) : OutsideAsync(hit, place, ending));
+            if (receipt != null)
+            {
+                hit.Restore(receipt);
+            }
+            else if (ending == "as")
+            {
+                hit.As<ILedger>();
+            }
+            else
+            {
+                await (place.EndsWith("block", StringComparison.Ordinal) ? InBlockAsync(hit, place, ending) : OutsideAsync(hit, place, ending));
+            }
         }
         finally
         {
             await Either(hit.Dispose, () => hit.DisposeAsync().AsTask());
+            if (ttl != null)
+            {
+                await InBlockAsync(new Zhit(address, label: label, hit: key), "session-block", "no-call");
+            }
         }
     }
 

@@ -25,18 +25,45 @@ final class Caller {
         } catch (Zhit.Lost error) {
             return "Lost";
         } catch (IllegalStateException error) {
-            return error.getMessage().contains("hit.with") ? "refused" : error.toString();
+            return error.getMessage().matches(".*(hit.|use )with.*") ? "refused" : error.toString();
         }
     }
 
     private static void run(Zhit.Builder builder, String place, String ending, String timeout) throws IOException {
-        if (place.startsWith("session")) {
+        String receipt = null;
+        if (place.startsWith("session") || place.equals("ttl-block")) {
             try (Zhit first = builder.ttl("10m").connect()) {
                 first.call("pay");
                 builder.ttl((String) null).hit(first.key);
+                if (ending.equals("restore") || ending.equals("gone")) {
+                    receipt = first.call(Zhit.Handle.class, "receipt").save();
+                }
             }
         }
-        try (Zhit hit = builder.timeout(ending.equals("timeout") ? timeout : null).connect()) {
+        if (ending.equals("gone")) {
+            restore(builder, receipt);
+        }
+        if (receipt != null) {
+            restore(builder, receipt);
+        } else if (place.equals("ttl-block")) {
+            try {
+                play(builder.ttl("10m"), place, ending);
+            } finally {
+                play(builder.ttl((String) null), "session-block", "no-call");
+            }
+        } else {
+            play(builder.timeout(ending.equals("timeout") ? timeout : null), place, ending);
+        }
+    }
+
+    private static void restore(Zhit.Builder builder, String receipt) throws IOException {
+        try (Zhit hit = builder.connect()) {
+            hit.restore(receipt);
+        }
+    }
+
+    private static void play(Zhit.Builder builder, String place, String ending) throws IOException {
+        try (Zhit hit = builder.connect()) {
             if (place.endsWith("block")) {
                 hit.with(() -> work(hit, ending));
                 return;

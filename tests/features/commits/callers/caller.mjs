@@ -6,7 +6,7 @@ const { Failed, Hit, Instance, Lost, Raised } = await import(library);
 class OwnError extends Error {}
 
 async function work(instance, ending) {
-  if (ending === "no-call") return;
+  if (ending === "no-call" || ending === "restore") return; // Opening shows that the server has methods.
   await instance.call("pay");
   if (ending === "throw") throw new OwnError();
   if (ending === "fail" || ending === "crash") await instance.call(ending);
@@ -28,7 +28,17 @@ async function beginSession(address, label) {
   return hit.key;
 }
 
+async function blockWithTtl(address, label, ending) {
+  const hit = await beginSession(address, label);
+  try {
+    await Instance.with(new Hit(address, { label, hit, ttl: "10m" }), [], {}, (instance) => work(instance, ending));
+  } finally {
+    await Instance.with(new Hit(address, { label, hit }), [], {}, () => {});
+  }
+}
+
 async function run(address, label, place, ending) {
+  if (place === "ttl-block") return blockWithTtl(address, label, ending);
   const key = place.startsWith("session") ? await beginSession(address, label) : undefined;
   const hit = new Hit(address, { label, hit: key, timeout: ending === "timeout" ? timeout : undefined });
   if (place.endsWith("block")) {

@@ -14,7 +14,7 @@ require $argv[1];
 
 function work(Instance $instance, string $ending): void
 {
-    if ($ending === 'no-call') {
+    if ($ending === 'no-call' || $ending === 'restore') { // Opening shows that the server has methods.
         return;
     }
     $instance->call('pay');
@@ -54,8 +54,22 @@ function inBlock(Hit $hit, callable $work): void
     $instance->close();
 }
 
+function blockWithTtl(string $address, string $label, string $ending): void
+{
+    $key = beginSession($address, $label);
+    try {
+        inBlock(new Hit($address, label: $label, hit: $key, ttl: '10m'), fn ($instance) => work($instance, $ending));
+    } finally {
+        inBlock(new Hit($address, label: $label, hit: $key), fn () => null);
+    }
+}
+
 function run(string $timeout, string $address, string $label, string $place, string $ending): void
 {
+    if ($place === 'ttl-block') {
+        blockWithTtl($address, $label, $ending);
+        return;
+    }
     $key = str_starts_with($place, 'session') ? beginSession($address, $label) : null;
     $hit = new Hit($address, label: $label, hit: $key, timeout: $ending === 'timeout' ? $timeout : null);
     if (str_ends_with($place, 'block')) {
