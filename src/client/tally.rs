@@ -33,7 +33,7 @@ const LOST_READER: u8 = b'L';
 /// The call wants to commit. The holder repeats this byte if it may, and disconnects otherwise.
 const MAY_COMMIT: u8 = b'C';
 
-/// A call sends its proof at once, so this many connections without one are no calls.
+/// A call sends its proof at once, so beyond this many connections without a proof, the holder drops the oldest.
 const STRANGERS_MAX: usize = 128;
 
 type Proof = [u8; 16];
