@@ -11,7 +11,6 @@ import functools
 import hashlib
 import os
 import random
-import sys
 import uuid
 import zoneinfo
 from collections.abc import Callable
@@ -168,8 +167,9 @@ class Maker:
     def make(self, seed: int) -> Any:
         return generated(seed)
 
-    def knows_tables(self) -> bool:
-        return "zhit._wire.tables" in sys.modules
+    def copy_name(self) -> str:
+        """Returns the name that a test has written into this process's copy of the package."""
+        return vars(zhit)["copy_name"]
 
 
 def described(value: Any) -> Any:

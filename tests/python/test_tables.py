@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 import table_results
 import zhit
-from support import ROOT, Site, equal, raises
+from support import ROOT, Site, equal, previous_release, raises
 from table_results import SEEDS, Color, Item, Kept, Pair, generated
 from zhit._serve import tables
 from zhit._serve.handles import Handles
@@ -33,7 +33,7 @@ import os
 pool = {SANDBOX}
 os.rename("site/zhit", "site/first")
 os.rename("next", "site/zhit")
-assert pool.call("knows_tables") != Maker().knows_tables()
+assert pool.call("copy_name") == "server" and Maker().copy_name() == "caller"
 show(pool, 60)
 """
 OLD_REQUESTS = """
@@ -70,12 +70,16 @@ ORDINARY: dict[str, Callable[[int], Any]] = {
 
 @pytest.fixture(scope="module")
 def reference(shared_site: Site) -> Path:
-    if not shared_site.run("git", "-C", ROOT, "cat-file", "-t", REFERENCE, code=None):
+    return package_at(shared_site, REFERENCE)
+
+
+def package_at(site: Site, commit: str) -> Path:
+    if not site.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
         pytest.skip("needs the history of git")
-    shared_site.run("git", "-C", ROOT, "archive", "--output", shared_site.folder / "old.tar", REFERENCE, "python", "libraries/python")
-    shared_site.run("tar", "-xf", "old.tar")
-    shared_site.run(sys.executable, "-m", "compileall", "-q", "python")
-    return shared_site.folder / "python"
+    site.run("git", "-C", ROOT, "archive", f"--prefix={commit}/", "--output", site.folder / "old.tar", commit, "python", "libraries/python")
+    site.run("tar", "-xf", "old.tar")
+    site.run(sys.executable, "-m", "compileall", "-q", f"{commit}/python")
+    return site.folder / commit / "python"
 
 
 def using(package: Path) -> dict[str, str]:
@@ -103,10 +107,14 @@ def test_generated_rows_match_the_reference(shared_site: Site, reference: Path) 
 @pytest.mark.needs("git")
 def test_either_side_of_a_sandbox_may_be_older(site: Site, reference: Path) -> None:
     expected = output(site, reference, f"show({SANDBOX}, 60)")
-    for caller, server in (reference, CURRENT), (CURRENT, reference):
+    previous = package_at(site, previous_release()[1])
+    for caller, server in (previous, CURRENT), (CURRENT, previous):
         shutil.rmtree(site.folder / "site", ignore_errors=True)
         shutil.copytree(caller / "zhit", site.folder / "site/zhit")
         shutil.copytree(server / "zhit", site.folder / "next")
+        for folder, name in ("site/zhit", "caller"), ("next", "server"):
+            with (site.folder / folder / "__init__.py").open("a") as file:
+                print(f"copy_name = {name!r}", file=file)
         same_lines(output(site, site.folder / "site", SWAPPED), expected)
 
 
