@@ -8,6 +8,7 @@ import shutil
 import sys
 from collections.abc import Callable
 
+import fixtures
 import pytest
 from support import ROOT, Site
 
@@ -20,18 +21,30 @@ FROM_CORE_FILE = "Program terminated with signal SIGSEGV"
 IN_PYTHON = """
 import ctypes, os, zhit
 
-def crashes_natively():
-    ctypes.CDLL(None).strlen(0)
+def crashes_natively(function=ctypes.CDLL(None).strlen):
+    function(0)
 
 def call(state, request):
-    fork = {b"fork": os.fork, b"native fork": ctypes.PyDLL(None).fork}.get(request)
-    if fork and (child := fork()):
+    if request == b"fork" and (child := os.fork()):
         os.waitpid(child, 0)
+    elif request == b"native fork":
+        crashes_natively(ctypes.CDLL(os.environ["LIBRARY"]).crashes_in_child)
     elif request != b"pid":
         crashes_natively()
     return str(os.getpid())
 
 zhit.serve(lambda: None, call, setup=crashes_natively if os.path.exists("broken") else None)
+"""
+
+# After a fork that bypasses Python, the child must run no Python code, or it can wait for the GIL for ever.
+FORKING_LIBRARY = """
+#include <sys/wait.h>
+#include <unistd.h>
+void crashes_in_child(volatile int *null) {
+    pid_t child = fork();
+    if (!child) *null = 1;
+    waitpid(child, 0, 0);
+}
 """
 
 
@@ -95,6 +108,7 @@ def test_a_python_crash_has_both_stacks(site: Site, limit: Callable[[], None], f
 
 @pytest.mark.parametrize("request_text", ["fork", "native fork"])
 def test_the_crash_of_a_python_servers_child_is_only_logged(site: Site, request_text: str) -> None:
+    site.env["LIBRARY"] = str(fixtures.c(FORKING_LIBRARY, "-shared", "-fPIC", name="forking.c"))
     address = serve(site, "--", sys.executable, "-c", IN_PYTHON)
     assert ask(address, request_text) == ask(address, "pid")
     assert "in crashes_natively" in site.log("worker") and core_files(site) == []
