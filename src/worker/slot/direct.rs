@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tracing::{debug, warn};
-use zhit_core::protocol::limits::DIRECT_PORTS_TRIED_MAX;
+use zhit_core::protocol::limits::{DIRECT_PORTS_TRIED_MAX, SOCKET_PATH_BYTES_MAX};
 use zhit_core::protocol::route::handover_endpoint;
 use zhit_core::protocol::{Message, Moment, Peer, SlotId, Timing};
 
@@ -48,13 +48,13 @@ pub(super) struct DirectSockets {
     inbox: Option<Inbox>,
     /// The extension of the second socket's path. It differs for every new socket, even across worker restarts, so a
     /// listener that has not noticed that the previous socket closed receives an error and asks for another slot.
-    extension: u16,
+    extension: u64,
     port: Port,
 }
 
 impl DirectSockets {
     /// Prepares a slot's sockets, which will be created at `path` and next to it.
-    pub(super) const fn new(slot: SlotId, path: PathBuf, extension: u16) -> Self {
+    pub(super) const fn new(slot: SlotId, path: PathBuf, extension: u64) -> Self {
         Self {
             slot,
             path,
@@ -193,12 +193,20 @@ impl DirectSockets {
         }
         self.extension = self.extension.wrapping_add(1);
         self.inbox = None;
-        let path = self.path.with_added_extension(format!("{:04x}", self.extension));
+        let path = inbox_path(&self.path, self.extension);
         let slot = self.slot;
         self.inbox = Inbox::new(path)
             .inspect_err(|error| warn!(%slot, %error, "cannot take over connections; listeners relay them instead"))
             .ok();
     }
+}
+
+/// Adds as many of the extension's last digits as a socket's path has room for. With only four, one worker in 65,536
+/// would get the path of its predecessor.
+fn inbox_path(socket: &Path, extension: u64) -> PathBuf {
+    let digits = format!("{extension:016x}");
+    let room = SOCKET_PATH_BYTES_MAX.saturating_sub(socket.as_os_str().len() + ".".len());
+    socket.with_added_extension(&digits[digits.len() - room.clamp(4, digits.len())..])
 }
 
 /// Listens on a free port in the host's range. All slots on the host share the range, and each starts searching at a
@@ -271,5 +279,17 @@ mod tests {
             listener.recv().unwrap()
         });
         assert!(calls.take_while(Option::is_none).count() >= 3);
+    }
+
+    #[test]
+    fn an_inbox_has_the_longest_name_that_fits() {
+        let extension = |room: usize| {
+            let socket = "w".repeat(SOCKET_PATH_BYTES_MAX - room);
+            inbox_path(socket.as_ref(), 0x1234_5678_9abc)
+                .extension()
+                .unwrap()
+                .to_owned()
+        };
+        assert_eq!([50, 7, 5].map(extension), ["0000123456789abc", "789abc", "9abc"]);
     }
 }

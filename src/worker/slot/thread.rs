@@ -93,7 +93,7 @@ impl SlotThread {
                 runner,
                 listener,
                 leaving: LeavingClients::new(worker.fixed.spelling),
-                direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0 as u16),
+                direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0),
                 worker,
             },
             slot: Slot::new(me, timing.interval, timing.liveness),
