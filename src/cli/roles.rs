@@ -208,8 +208,7 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
 }
 
 fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
-    // A command may feed the watchdog itself, and the listener's messages would then hide that it hangs.
-    let _watched = options.command.is_empty().then(feed_watchdog).transpose()?;
+    let _watched = feed_watchdog()?;
     log();
     debug!("{}", options.place.describe_layout());
     let dir = open(&options.place)?;
@@ -256,7 +255,9 @@ fn explain_broadcast_failure(failure: Failure) -> Failure {
 }
 
 fn inspect(task: &Task, mut options: PingOptions, stop: &Stop) -> Result<Exit, Failure> {
-    if matches!(task, Task::Serve(_)) {
+    let is_service = matches!(task, Task::Serve(_));
+    let _watched = is_service.then(feed_watchdog).transpose()?;
+    if is_service {
         log();
     }
     let context = Context::small()?.with_key(key_of(&options.place));

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::cluster::addresses;
 use support::host::{Host, Process, eventually, signal};
 
 /// Waits for the next message to the service manager.
@@ -68,7 +69,9 @@ fn each_service_feeds_the_watchdog_even_while_its_server_starts() {
         "broker",
         "worker",
         "listen a.sock",
+        "listen a.sock -- sh -c 'trap \"exit 0\" TERM; while sleep 0.01; do :; done'",
         "serve --listen b.sock -- sleep 3600",
+        &format!("metrics {}", addresses(&["metrics"])[0]),
     ] {
         let (service, manager) = start_with_watchdog(&host, arguments, FEEDS);
         // These messages span longer than a loop may be late.
