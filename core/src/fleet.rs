@@ -141,7 +141,7 @@ pub struct Policy {
     /// A trial is never shortened for the sake of waiting callers (`--full-trial`).
     pub wants_full_trial: bool,
     /// Set if each process has a single slot, so that zhit may kill the process because of that slot's Hit
-    /// (`--processes`, or `--sandbox` with `--max-hits 1`).
+    /// (`--processes` or `--max-hits 1`).
     pub belongs_to_hit: bool,
     /// The time between SIGTERM and SIGKILL. With `stops_first`, running Hits also have this long to finish before
     /// SIGTERM.

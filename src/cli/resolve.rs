@@ -110,7 +110,9 @@ pub(super) fn worker_options(
     timing: Timing,
     layout: &Layout,
 ) -> Result<WorkerOptions, String> {
-    let slots = handler.server_settings().slots(settings.worker.slots)?.here();
+    let slots = handler.server_settings().slots(settings.worker.slots)?;
+    handler.server_settings().check_separation(slots)?;
+    let slots = slots.here();
     let used_slots = slots.min(slots_max(&handler, descriptors_max()));
     settings.records.check(Source::Flags)?;
     let pool = layout.pools.get(&name);

@@ -14,7 +14,7 @@ use crate::layout::size::PoolSize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ServerSettings {
-    /// The number of processes. `None` means a single process that is never dedicated to one Hit.
+    /// The number of processes. `None` means a single process.
     pub processes: Option<PoolSize>,
     /// The number of processes that keep running, while the rest start on demand. With `None`, all keep running.
     pub min_processes: Option<u32>,
@@ -98,7 +98,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("Replace a process after N Hits, to contain leaks")
             .details(
                 "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless --processes \
-                 gives each one slot. With --reuse, the program ends with its Nth Hit.",
+                 gives each one slot. With 1, every Hit gets its own process, so each process must have one slot. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
             .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.server.kill_after))
@@ -150,6 +150,26 @@ impl ServerSettings {
     /// Whether a dying process is held, so that its stacks can be read from it or from a core file.
     pub fn has_live_stacks(&self) -> bool {
         self.live_stacks.unwrap_or(true)
+    }
+
+    /// Whether a process with a single slot belongs to that slot's Hit.
+    pub fn dedicates_processes(&self) -> bool {
+        self.processes.is_some() || self.max_hits == Some(1)
+    }
+
+    /// Checks that a worker with this many slots can give each Hit its own process, if `max_hits` promises that. A
+    /// layout stays valid without this, so that its other pools can start.
+    ///
+    /// # Errors
+    /// If a process has several slots.
+    pub fn check_separation(&self, slots: PoolSize) -> Result<(), String> {
+        if self.max_hits != Some(1) || slots == self.processes.unwrap_or(PoolSize::ONE) {
+            return Ok(());
+        }
+        Err(format!(
+            "cannot give each Hit its own process (--max-hits 1), because a process has several slots; write --processes {slots} \
+             instead of --slots (processes and slots in the layout)"
+        ))
     }
 
     /// The number of slots in a worker, given the `slots` that the user asked for.

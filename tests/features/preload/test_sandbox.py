@@ -89,12 +89,6 @@ def test_a_worker_with_one_slot_separates_hits_while_the_next_server_starts(site
     assert len({site.run("zhit", "client", "--wait", f"{PATIENCE}s", "os.getpid()") for _ in range(3)}) == 3
 
 
-def test_hits_that_share_a_copy_cause_a_warning(site):
-    served = Served(site, "", *FLAGS, "--processes", "1", "--slots", "2")
-    assert served("1") == 1
-    assert "the sandbox does not separate them" in served.log()
-
-
 def test_a_file_that_is_open_for_appending_is_refused(site):
     refusal = Served(site, "log = open('log', 'a')", *SANDBOX).failure()
     assert "could overwrite what others have appended" in refusal and "strace" not in refusal, refusal

@@ -184,6 +184,21 @@ fn with_one_hit_per_process_no_two_callers_share_a_process() {
     site.stop();
 }
 
+#[test]
+fn one_hit_per_process_holds_without_the_flag_processes() {
+    let site = site_with(1, &["--max-hits", "1"]);
+    // The second caller is already waiting when the first one leaves.
+    let (first, pid) = caller(&site);
+    let mut second = site.connect();
+    second.send(b"i");
+    drop(first);
+    let mut pids = BTreeSet::from([pid, text(second.reply())]);
+    drop(second);
+    pids.extend((0..6).map(|_| caller(&site).1));
+    assert_eq!(pids.len(), 8);
+    site.stop();
+}
+
 #[test(wide("CPU time"))]
 fn a_reload_replaces_all_processes_after_one_trial() {
     let mut site = site_with(3, &["--processes", "3"]);
@@ -356,6 +371,8 @@ fn invalid_process_flags_get_a_suggested_fix() {
         ("--processes 4 --slots 6 --server", "slots is the total; write 8"),
         ("--processes 2", "--processes works only with --server"),
         ("--slots 2 --kill-after 1s --server", "set processes to 2"),
+        ("--slots 2 --max-hits 1 --server", "write --processes 2 instead"),
+        ("--processes 2 --slots 4 --max-hits 1 --server", "write --processes 4"),
         ("--max-memory 500 --server", "write a unit"),
     ] {
         let words = format!("worker {flags} -- cat");

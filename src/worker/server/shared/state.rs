@@ -83,7 +83,6 @@ impl LogLine {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Advice {
     SlowWake,
-    SharedSandbox,
     OneHitEach,
 }
 

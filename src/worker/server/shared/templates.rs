@@ -7,9 +7,8 @@ use zhit_core::diagnosis::Symptom;
 use zhit_core::dialogue::with_report;
 use zhit_core::fleet::{ServerId, TemplateId};
 
-use super::state::{Advice, LogLine, State};
+use super::state::{LogLine, State};
 use super::task::Task;
-use crate::layout::Spelling;
 
 /// The last part of the message that is logged when an old template is lost.
 const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";
@@ -24,22 +23,8 @@ impl State {
         if let Some(server) = server {
             self.templates.insert(template, server);
         }
-        match fitness {
-            Ok(()) => self.check_sandbox_separates_hits(),
-            Err(why) => self.refuse_template(id, &why),
-        }
-    }
-
-    fn check_sandbox_separates_hits(&mut self) {
-        let policy = self.fleet().policy();
-        if self.context.sandbox.is_some() && policy.max_hits == Some(1) && !policy.belongs_to_hit {
-            let (limit, fix) = match self.context.spelling {
-                Spelling::Flags => ("--max-hits 1", "use --processes, not --slots"),
-                Spelling::Python => ("max_hits=1", "remove the slots argument"),
-            };
-            let text =
-                format!("a process can get several Hits despite {limit}, so the sandbox does not separate them; {fix}");
-            self.advise_once(Advice::SharedSandbox, text);
+        if let Err(why) = fitness {
+            self.refuse_template(id, &why);
         }
     }
 

@@ -48,15 +48,13 @@ impl Servers {
 
     fn policy(&self, server_settings: &ServerSettings, grace: Duration) -> Policy {
         let slots = self.context.slots.div_ceil(self.context.processes);
-        // A sandbox separates callers only if a used process gets no further Hit while its successor starts.
-        let separates_hits = self.context.sandbox.is_some() && server_settings.max_hits == Some(1);
         Policy {
             slots,
             surplus: slots * self.context.processes - self.context.slots,
             max_hits: server_settings.max_hits,
             stops_first: server_settings.stops_first,
             wants_full_trial: server_settings.wants_full_trial,
-            belongs_to_hit: (server_settings.processes.is_some() || separates_hits) && slots == 1,
+            belongs_to_hit: server_settings.dedicates_processes() && slots == 1,
             grace,
             has_keeper: self.context.has_keeper(),
             shrinking: server_settings.min_processes.map(|minimum| Shrinking {
