@@ -1,5 +1,5 @@
-//! Warnings about patterns that probably select different workers than the user intended. They appear before any worker
-//! is asked. Pure.
+//! Patterns that probably select different workers than the user intended. They are checked before any worker is
+//! asked. Pure.
 
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::Recipient;
@@ -9,35 +9,43 @@ use zhit_core::text::one_line;
 use crate::term::NameFolder;
 
 /// Returns the warnings once the list of workers is final. `hosts` are all the hosts in the cluster.
-pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &NameFolder) -> Vec<String> {
+///
+/// # Errors
+/// If a padded range selects a name that it doesn't spell.
+pub(super) fn check(all: &Coordinator, hosts: &[String], folder: &NameFolder) -> Result<Vec<String>, String> {
     let targets = &all.config().targets;
-    let mut warnings = Vec::new();
     let recipients: Vec<String> = all.recipients().iter().map(Recipient::name).collect();
-    for glob in &targets.globs {
-        warnings.extend(other_widths("--to", glob, &recipients, folder));
-    }
+    check_widths("--to", &targets.globs, &recipients, folder)?;
     // Excluded hosts are never asked to list their workers.
     let excluded_hosts = hosts.iter().filter(|host| targets.excludes(host));
     let excepted: Vec<String> = excluded_hosts.chain(all.excepted()).cloned().collect();
-    for glob in &targets.except {
-        warnings.extend(other_widths("--except", glob, &excepted, folder));
-        warnings.extend(idle_exception(glob, all, hosts));
-    }
-    warnings
+    check_widths("--except", &targets.except, &excepted, folder)?;
+    Ok(targets
+        .except
+        .iter()
+        .filter_map(|glob| idle_exception(glob, all, hosts))
+        .collect())
 }
 
-/// Warns if a zero-padded range matches names whose numbers have a different width.
-fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &NameFolder) -> Option<String> {
-    let unexpected = names.iter().filter(|name| glob.matches_other_width(name));
-    let unexpected: Vec<String> = unexpected.cloned().collect();
-    if unexpected.is_empty() {
-        return None;
+/// Refuses a zero-padded range that matches names whose numbers have a different width, unless another pattern selects
+/// them anyway.
+fn check_widths(flag: &str, globs: &[Glob], names: &[String], folder: &NameFolder) -> Result<(), String> {
+    let is_intended = |name: &str| globs.iter().any(|glob| glob.matches_as_written(name));
+    for glob in globs {
+        let unexpected = names
+            .iter()
+            .filter(|name| glob.matches_other_width(name) && !is_intended(name));
+        let unexpected: Vec<String> = unexpected.cloned().collect();
+        if !unexpected.is_empty() {
+            return Err(format!(
+                "cannot use {flag} {}: it also matches {}, because ranges ignore leading zeros; list the names without brackets, or \
+                 write the range without its zeros to match both; nothing ran",
+                one_line(glob.text()),
+                folder.fold(&unexpected)
+            ));
+        }
     }
-    Some(format!(
-        "{flag} {} matches {}, because ranges ignore leading zeros; to match names exactly, list them without brackets",
-        one_line(glob.text()),
-        folder.fold(&unexpected)
-    ))
+    Ok(())
 }
 
 /// The warning for a pattern of `--except` whose workers don't exist at the moment.

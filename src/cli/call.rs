@@ -11,7 +11,7 @@ use zhit_core::text::Choice;
 use crate::client::HitUse;
 use crate::client::call::{Arguments, Call, Codegen, Download, Empty};
 use crate::os::read_limited;
-use crate::term::{Format, note};
+use crate::term::Format;
 
 /// The flags that rule out a call or a listing.
 const NO_CALL: [&str; 7] = ["lines", "replay", "builtin", "handler", "hold", "open", "close"];
@@ -159,11 +159,11 @@ impl CallArgs {
                         run both calls under zhit client --hold, or with the same --hit"
                 .to_owned());
         }
-        let constructor = arguments("client", &self.new)?;
+        let constructor = arguments(&self.new)?;
         if constructor.has_stream {
             return Err("cannot stream stdin to a constructor: only methods take streams; send it as bytes with name@/dev/stdin".to_owned());
         }
-        let arguments = arguments("client", words)?;
+        let arguments = arguments(words)?;
         if constructor.reads_stdin && arguments.reads_stdin {
             return Err("cannot read stdin for both --new and the method: pass one of them as name@FILE".to_owned());
         }
@@ -191,15 +191,12 @@ impl CallArgs {
     }
 }
 
-/// Parses a call's arguments, and warns in the name of `command` about those that may be meant as files.
-pub(super) fn arguments(command: &str, words: &[OsString]) -> Result<Arguments, String> {
-    let arguments = Arguments::parse(words, &read)?;
+/// Parses a call's arguments, and refuses text that may be meant as a file.
+pub(super) fn arguments(words: &[OsString]) -> Result<Arguments, String> {
     for word in words {
-        if let Some(warning) = Arguments::file_warning(word, |path| path.exists() && !path.is_dir()) {
-            note(&format_args!("{command}: {warning}"));
-        }
+        Arguments::check_text(word, |path| path.exists() && !path.is_dir())?;
     }
-    Ok(arguments)
+    Arguments::parse(words, &read)
 }
 
 fn read(path: &Path, mib_max: usize) -> io::Result<Vec<u8>> {

@@ -54,14 +54,13 @@ fn is_long_option(name: &str) -> bool {
     arguments.any(|argument| argument.get_long() == Some(name))
 }
 
-/// Warns about `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to
+/// Rejects `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to
 /// unset it.
 pub(super) fn empty_layout(matches: &clap::ArgMatches) -> Option<String> {
-    let command = matches.subcommand_name()?;
     let is_empty = matches.get_raw("layout")?.next_back()?.is_empty();
     let is_typed = matches.value_source("layout") == Some(ValueSource::CommandLine);
     (is_empty && is_typed)
-        .then(|| format!("{command}: --layout is empty, so zhit uses the default layout, if there is one; name a file, or omit the flag"))
+        .then(|| "cannot use --layout: it is empty; name a file, or omit the flag to use the default layout".to_owned())
 }
 
 /// Removes secret keys from the error's text.

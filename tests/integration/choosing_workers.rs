@@ -37,14 +37,22 @@ fn padded_ranges_select_and_fold_hosts() {
         assert!(ended.stderr.starts_with("expected 2 = 2 ok"), "{}", ended.stderr);
         ended.wrote("node[01-02]/w1 (2)\n  hi\n");
     }
-    run(&["--to", "node[03-05]", "true"])
+    let ran = cluster.hosts[0].room().join("ran");
+    let touch = format!("touch {}", ran.display());
+    run(&["--to", "node[03-05]", &touch])
+        .code(2)
+        .says("cannot use --to node[03-05]: it also matches node3/w1");
+    run(&["--except", "node[03]", &touch])
+        .code(2)
+        .says("cannot use --except node[03]: it also matches node3,");
+    assert!(!ran.exists());
+    run(&["--to", "node[03-05],node3", "true"])
         .code(3)
-        .says("--to node[03-05] matches node3/w1, because ranges ignore leading zeros")
         .says("not asked: node[04-05], which --to names")
         .says("expected 2 = 2 ok");
-    run(&["--except", "node[03]", "true"])
+    run(&["--to", "node[02-03]", "--except", "node3", "true"])
         .code(0)
-        .says("--except node[03] matches node3, because");
+        .says("expected 2 = 2 ok");
     run(&["--except", "node3", "--fold", "echo full >&2; exit 4"])
         .code(1)
         .says("node03/w1,node[01-02]/w1 failed: exit 4: full\nexpected 3 = 0 ok + 3 failed");

@@ -138,11 +138,11 @@ fn a_negated_pattern_is_refused() {
 }
 
 #[test]
-fn an_empty_layout_flag_gets_a_warning_but_an_empty_variable_does_not() {
+fn an_empty_layout_flag_is_refused_but_an_empty_variable_is_not() {
     let host = Host::new();
     for words in [["--layout", "", "check", "-"], ["check", "-", "--layout", ""]] {
         let check = host.zhit(&words).env("ZHIT_LAYOUT", "").stdin("cluster: a");
-        check.run().code(0).says("check: --layout is empty");
+        check.run().code(2).says("cannot use --layout: it is empty");
     }
     let check = host.zhit(&["check", "-"]).env("ZHIT_LAYOUT", "");
     check.stdin("cluster: a").run().code(0).quiet();

@@ -182,11 +182,19 @@ impl Glob {
     /// Whether the pattern matches this host or worker only because padding is ignored, as `web[001-002]` matches
     /// `web1`.
     pub fn matches_other_width(&self, name: &str) -> bool {
-        let matches_with = |widths| match name.split_once('/') {
+        self.matches_with(name, Widths::Any) && !self.matches_as_written(name)
+    }
+
+    /// Whether the pattern matches this host or worker, and each padded range has the width of its number.
+    pub fn matches_as_written(&self, name: &str) -> bool {
+        self.matches_with(name, Widths::AsWritten)
+    }
+
+    fn matches_with(&self, name: &str, widths: Widths) -> bool {
+        match name.split_once('/') {
             Some((host, worker)) => matches(&self.host, host, widths) && matches(&self.worker, worker, widths),
             None => matches(&self.host, name, widths),
-        };
-        matches_with(Widths::Any) && !matches_with(Widths::AsWritten)
+        }
     }
 
     /// The pattern as the user wrote it.

@@ -12,6 +12,7 @@ use zhit_core::text::{one_line, quoted, without_secrets};
 use super::data::{self, Origin, marker};
 use super::json::Json;
 use crate::client::wire::{LINE_BYTES, MESSAGE_BYTES};
+use crate::term::shell::quote;
 
 /// Some editors put this at the start of a file.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -90,26 +91,24 @@ impl Arguments {
         Ok(())
     }
 
-    /// Returns a warning for a word such as `name=@FILE`, with which curl sends a file.
-    pub fn file_warning(word: &OsStr, is_file: impl Fn(&Path) -> bool) -> Option<String> {
-        let (name, path) = word.to_str()?.split_once("=@")?;
-        let is_text = !name.contains(['=', '@']) && !name.ends_with(':');
-        (is_text && is_file(Path::new(path))).then(|| {
-            let is_plain = path.chars().all(|c| c.is_alphanumeric() || "+,-./:_".contains(c));
-            let path = if is_plain {
-                path.to_owned()
-            } else {
-                format!("'{}'", path.replace('\'', r"'\''"))
-            };
-            let advice = format!(
-                "{name}@{path} for its bytes, {name}=\"$(cat {path})\" for its text, or {name}:=@{path} for its JSON"
-            );
-            format!(
-                "the argument {} passes the file's name as text; write {}",
-                quoted(&word.to_string_lossy()),
-                one_line(&advice)
-            )
-        })
+    /// Refuses a word such as `name=@FILE`, with which curl sends a file, if that file exists.
+    pub fn check_text(word: &OsStr, is_file: impl Fn(&Path) -> bool) -> Result<(), String> {
+        let parts = word.to_str().and_then(|word| word.split_once("=@"));
+        let is_text = |name: &str| !name.contains(['=', '@']) && !name.ends_with(':');
+        let Some((name, path)) = parts.filter(|(name, path)| is_text(name) && is_file(Path::new(path))) else {
+            return Ok(());
+        };
+        let literal = quote(serde_json::Value::from(format!("@{path}")).to_string());
+        let path = quote(path);
+        let advice = format!(
+            "{name}@{path} for its bytes, {name}=\"$(cat {path})\" for its text, {name}:=@{path} for its JSON, or \
+             {name}:={literal} to pass this very text"
+        );
+        let word = quoted(&word.to_string_lossy());
+        Err(format!(
+            "cannot use the argument {word}: there is a file of that name; write {}",
+            one_line(&advice)
+        ))
     }
 
     fn note_stdin(&mut self, path: &[u8]) -> Result<(), String> {

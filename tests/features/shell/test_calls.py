@@ -49,10 +49,11 @@ def test_files_and_stdin_are_passed_as_bytes_or_json(client):
     assert client.call("subtract", "a:=@five.json", "b:=@-", stdin=b"3") == b"2\n"
 
 
-def test_text_that_looks_like_an_existing_file_causes_a_hint(client):
+def test_text_that_looks_like_an_existing_file_is_refused(client):
     client.site.write("five.json", "5\n")
-    output, errors = client.run("--call", "say", "to=@five.json")
-    assert output == b"@five.json\n" and "write to@five.json" in errors, (output, errors)
+    output, errors = client.run("--call", "say", "to=@five.json", code=2)
+    assert output == b"" and "write to@five.json" in errors and """to:='"@five.json"'""" in errors, (output, errors)
+    assert client.run("--call", "say", 'to:="@five.json"') == (b"@five.json\n", "")
     assert client.run("--call", "say", "to=@nobody")[1] == ""
 
 

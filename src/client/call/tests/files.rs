@@ -25,17 +25,25 @@ fn json_from_a_file_is_encoded_like_any_other() {
 }
 
 #[test]
-fn text_that_names_a_file_stays_text_with_a_warning() {
-    let warning = |word: &str| Arguments::file_warning(word.as_ref(), |path| path != Path::new("missing"));
-    assert_eq!(request(&["to=@a.txt"]), "{\"kwargs\":{\"to\":\"@a.txt\"}}\n");
+fn text_that_names_an_existing_file_is_refused() {
+    let check = |word: &str| Arguments::check_text(word.as_ref(), |path| path != Path::new("missing"));
+    assert_eq!(request(&["to=@missing"]), "{\"kwargs\":{\"to\":\"@missing\"}}\n");
+    let why = check("to=@a.txt").unwrap_err();
     assert!(
-        warning("to=@a.txt")
-            .unwrap()
-            .contains(r#"write to@a.txt for its bytes, to="$(cat a.txt)" for its text"#)
+        why.contains(r#"write to@a.txt for its bytes, to="$(cat a.txt)" for its text"#),
+        "{why}"
     );
-    assert!(warning("=@it's").unwrap().contains(r"write @'it'\''s' for"));
-    for word in ["to=@missing", "to:=@a.txt", "to@a=@b", "to=a=@b", "to=a.txt"] {
-        assert_eq!(warning(word), None, "{word}");
+    assert!(why.contains(r#"or to:='"@a.txt"' to pass"#), "{why}");
+    assert!(check("=@it's").unwrap_err().contains(r"write @'it'\''s' for"));
+    for word in [
+        "to=@missing",
+        "to:=@a.txt",
+        "to@a=@b",
+        "to=a=@b",
+        "to=a.txt",
+        r#"to:="@a.txt""#,
+    ] {
+        assert_eq!(check(word), Ok(()), "{word}");
     }
 }
 
