@@ -773,6 +773,7 @@ impl Session {
                 self.exchange.call_report.map(Calls::interrupted)
             },
             expires_request: false,
+            is_revocation: false,
         };
         (self.route(), Message::Close(close))
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use tracing::warn;
 use zhit_core::host_watch::HostWatch;
-use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, TurnedAway};
+use zhit_core::protocol::message::{AckPoint, BacklogReport, Close, CloseReason, KeepAlive, TurnedAway};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
 use zhit_core::relay::hosts_in_turn;
 use zhit_core::session::{Hosts, Outbox, Session};
@@ -241,6 +241,21 @@ impl<'a> SharedBrokers<'a> {
         });
         let sent = self.of(host).and_then(|broker| broker.send_to_broker(&question));
         sent.is_ok_and(|sent| sent == Sent::Done)
+    }
+
+    /// Ends a session whose client with this number has been revoked, unless another one has followed (rule H9).
+    pub(super) fn end_session(&mut self, hit: HitKey, attach: Attach, host: Option<&str>) {
+        let close = Close {
+            hit,
+            attach,
+            reason: CloseReason::Abandoned,
+            ack: AckPoint::default(),
+            note: "its last caller has been revoked".to_owned(),
+            calls: None,
+            expires_request: false,
+            is_revocation: true,
+        };
+        self.tell_host(host, &Message::Close(close));
     }
 
     /// Reports that one of this listener's limits turned a client away. Only one broker is told, preferably the local

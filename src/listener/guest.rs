@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use zhit_core::permissions::Principal;
@@ -37,6 +37,8 @@ pub(super) struct Identity {
     guests: GuestList,
     /// Unset until the client has chosen its pool, or the slot of a resumed Hit has named it.
     pool: OnceLock<String>,
+    /// Set if a list has revoked the certificate during this Hit.
+    has_lost_certificate: AtomicBool,
 }
 
 /// The identity and permissions of a client.
@@ -105,6 +107,7 @@ impl GuestList {
             known,
             guests: self.clone(),
             pool: OnceLock::new(),
+            has_lost_certificate: AtomicBool::new(false),
         })
     }
 }
@@ -112,6 +115,14 @@ impl GuestList {
 impl Identity {
     pub(super) fn name(&self) -> &str {
         &self.name
+    }
+
+    pub(super) fn on_certificate_revoked(&self) {
+        self.has_lost_certificate.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_lost_certificate(&self) -> bool {
+        self.has_lost_certificate.load(Ordering::Acquire)
     }
 
     /// Whether the certificate no longer names a guest that may use the Hit's pool.
@@ -138,6 +149,10 @@ impl Guest {
             known: identity.as_ref().and_then(|identity| identity.known.clone()),
             identity,
         }
+    }
+
+    pub(super) fn identity(&self) -> Option<Arc<Identity>> {
+        self.identity.clone()
     }
 
     /// Whether the client connected over TCP.

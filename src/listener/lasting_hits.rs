@@ -1,18 +1,26 @@
-//! Counts the lasting Hits ("sessions" in the manual) of guests that have a limit (`hits`).
-//! A lasting Hit occupies its slot even while no client is connected.
+//! The lasting Hits ("sessions" in the manual) of guests. A lasting Hit occupies its slot even while no client is
+//! connected, so it counts towards its guest's limit (`hits`), and must end if its last user is revoked.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::protocol::{HitKey, Moment};
+use zhit_core::protocol::{Attach, HitKey, Moment};
 use zhit_core::session::Session;
 
 use super::brokers::SharedBrokers;
-use super::guest::{Guest, HitCountGuard};
+use super::guest::{Guest, HitCountGuard, Identity};
 
 #[derive(Debug)]
 struct LastingHit {
-    guest: HitCountGuard,
+    /// The guest that opened it here, if that has a limit.
+    counted: Option<HitCountGuard>,
+    /// Whoever used it last through this listener.
+    user: Arc<Identity>,
+    /// The number of the last client from this listener. Only the slot knows whether another one has followed.
+    attach: Attach,
+    /// Set if the user had lost its access at the last reload.
+    is_revoked: bool,
     /// The host of its slot, or `None` for this host.
     host: Option<String>,
     ttl: Duration,
@@ -20,16 +28,21 @@ struct LastingHit {
     asked_at: Moment,
 }
 
-/// The sessions that guests have opened through this listener. Each is tracked until its broker reports that it has
+/// The sessions that guests have used through this listener. Each is tracked until its broker reports that it has
 /// ended.
 #[derive(Debug, Default)]
 pub(super) struct LastingHits(HashMap<HitKey, LastingHit>);
 
 impl LastingHits {
-    /// Counts a session that has received its slot.
-    pub(super) fn add(&mut self, now: Moment, session: &Session, guest: HitCountGuard) {
+    /// Records that a guest has opened or resumed a session. An opener's count moves here.
+    pub(super) fn on_used(&mut self, now: Moment, session: &Session, guest: &mut HitCountGuard) {
+        let Some(user) = guest.guest().identity() else { return };
+        let earlier = self.0.remove(&session.key()).and_then(|lasting| lasting.counted);
         let lasting = LastingHit {
-            guest,
+            counted: earlier.or_else(|| session.is_opener().then(|| guest.take()).flatten()),
+            user,
+            attach: session.last_opened().map_or(Attach::FIRST, |opened| opened.attach),
+            is_revoked: false,
             host: session.host().map(str::to_owned),
             ttl: session.config.ttl,
             asked_at: now,
@@ -37,19 +50,31 @@ impl LastingHits {
         self.0.insert(session.key(), lasting);
     }
 
-    /// Notes the ttl of a resumed session, which may have changed.
-    pub(super) fn on_resumed(&mut self, session: &Session) {
-        if let Some(lasting) = self.0.get_mut(&session.key()) {
-            lasting.ttl = session.config.ttl;
+    /// Records that a client has attached with this number. It doesn't count as a user yet, because it may be refused.
+    pub(super) fn on_attached(&mut self, hit: HitKey, attach: Attach) {
+        if let Some(lasting) = self.0.get_mut(&hit)
+            && lasting.attach.0.checked_add(1) == Some(attach.0)
+        {
+            lasting.attach = attach;
         }
+    }
+
+    /// Ends the sessions whose last users the layout no longer admits. This is final, so a layout that was merely
+    /// saved doesn't do it.
+    pub(super) fn on_reload(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
+        for lasting in self.0.values_mut() {
+            lasting.is_revoked = lasting.user.is_revoked();
+        }
+        self.ask_about_all(now, brokers)
     }
 
     /// Whether this session already counts against this guest.
     pub(super) fn is_of(&self, hit: HitKey, guest: &Guest) -> bool {
-        self.0.get(&hit).is_some_and(|lasting| lasting.guest.is_of(guest))
+        let counted = self.0.get(&hit).and_then(|lasting| lasting.counted.as_ref());
+        counted.is_some_and(|counted| counted.is_of(guest))
     }
 
-    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only reports from the
+    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was tracked. Only reports from the
     /// session's own host are trusted, because a client could present the key to another host, which does not know the
     /// session.
     pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
@@ -57,11 +82,14 @@ impl LastingHits {
         is_its_host && self.0.remove(&hit).is_some()
     }
 
-    /// Asks the brokers which sessions have ended. Forgets the sessions of a host that has been unreachable for their
-    /// ttl, and returns whether there were any.
+    /// Asks the brokers which sessions have ended, and to end those of revoked users. Forgets the sessions of a host
+    /// that has been unreachable for their ttl, and returns whether there were any.
     pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
         let before = self.0.len();
         self.0.retain(|hit, lasting| {
+            if lasting.is_revoked || lasting.user.has_lost_certificate() {
+                brokers.end_session(*hit, lasting.attach, lasting.host.as_deref());
+            }
             if brokers.ask_about(*hit, lasting.host.as_deref()) {
                 lasting.asked_at = now;
             }
@@ -80,12 +108,15 @@ mod tests {
     use zhit_core::session::Config;
 
     use super::*;
+    use crate::listener::guest::GuestList;
 
     #[test]
     fn only_the_host_of_a_session_can_report_its_end() {
         let (key, mut lasting_hits) = (HitKey::from_bytes([7; 16]), LastingHits::default());
         let session = Session::open(Moment::ZERO, key, Config::default());
-        lasting_hits.add(Moment::ZERO, &session, Guest::default().count());
+        let identity = GuestList::default().identify(Vec::new()).unwrap();
+        let guest = Guest::new([10, 0, 0, 5].into(), Some(Arc::new(identity)));
+        lasting_hits.on_used(Moment::ZERO, &session, &mut guest.count());
         assert_eq!(
             [Some("beta"), None, None].map(|host| lasting_hits.end(key, host)),
             [false, true, false]

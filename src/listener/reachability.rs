@@ -13,6 +13,7 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, UT
 use tracing::{info, warn};
 use zhit_core::protocol::message::SocketState;
 
+use super::tcp::FileState;
 use crate::layout::ServerAddress;
 use crate::os::start_dir;
 use crate::sockets::Listening;
@@ -66,8 +67,8 @@ impl Reachability {
         &self.state
     }
 
-    /// Checks the socket, and logs a change. Both times are in seconds since 1970.
-    pub(super) fn check(&mut self, now: u64, certificate_expires_at: Option<u64>) {
+    /// Checks the socket, and logs a change. `now` is in seconds since 1970.
+    pub(super) fn check(&mut self, now: u64, tls: FileState) {
         if let Some(file) = &self.file {
             file.touch_if_old(now);
         }
@@ -75,14 +76,20 @@ impl Reachability {
             let trouble = "its socket file is gone, so no caller can connect; restart the listener";
             (trouble.to_owned(), true)
         } else {
-            certificate_expires_at
+            tls.expires_at
                 .and_then(|at| trouble_with_expiry(now, at))
                 .unwrap_or_default()
         };
+        self.state.has_old_clients = tls.clients_failure.is_some();
+        let of_clients = tls.clients_failure.filter(|_| !is_unreachable);
+        let trouble = of_clients.map_or(trouble, |why| explain_old_clients(&why));
         let address = &self.state.address;
         if trouble.is_empty() && self.state.is_unreachable {
             info!("callers can connect to {address} again");
-        } else if !trouble.is_empty() && trouble != self.state.trouble {
+        } else if !trouble.is_empty()
+            && trouble != self.state.trouble
+            && (is_unreachable || !self.state.has_old_clients)
+        {
             warn!("the listener at {address}: {trouble}");
         }
         let note = self.named.as_ref().zip(self.file.as_ref());
@@ -93,8 +100,13 @@ impl Reachability {
         self.state.note = note;
         self.state.trouble = trouble;
         self.state.is_unreachable = is_unreachable;
-        self.state.certificate_expires_at = certificate_expires_at;
+        self.state.certificate_expires_at = tls.expires_at;
     }
+}
+
+/// Adds the consequence to the reason why the listener cannot use its present `--tls-clients`.
+pub(super) fn explain_old_clients(why: &str) -> String {
+    format!("{why}; until then, a revoked certificate may still work")
 }
 
 /// The socket's path as the user wrote it.

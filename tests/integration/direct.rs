@@ -471,6 +471,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
         note: String::new(),
         calls: None,
         expires_request: false,
+        is_revocation: false,
     })
 }
 

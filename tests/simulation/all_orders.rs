@@ -430,6 +430,7 @@ impl World {
             note: String::new(),
             calls: None,
             expires_request: false,
+            is_revocation: false,
         };
         self.with_slot(index, |slot, out| {
             let end = End::replied((Status::Ok, String::new()));

@@ -18,7 +18,6 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
         test(&["openssl"], a_reload_with_a_missing_layout_admits_no_new_certificates),
-        test(&["openssl"], every_revocation_list_applies_to_new_hits),
         test(&["openssl"], sessions_count_towards_a_guests_limit),
         test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
         test(&["openssl"], a_refused_client_is_told_why),
@@ -160,49 +159,6 @@ fn a_certificate_decides_what_a_client_may_use() {
             other => panic!("{name} gets {other:?}"),
         }
     }
-    listener.end_by(Signal::TERM).code(0);
-    host.stop();
-}
-
-/// Appends a revocation list to `ca.pem`, which the CA `signer` has signed and which names only this certificate.
-fn append_revocation_list(host: &Host, signer: &str, revoked: &str, settings: &str) {
-    let script = format!(
-        "cd $ROOM
-set -e
-printf '[own]\\ndatabase=index\\ndefault_md=sha256\\ndefault_crl_days=1\\n{settings}\\n' >ca.conf
-: >index; echo 01 >number
-ca='openssl ca -config ca.conf -name own -cert {signer}.pem -keyfile {signer}.key'
-$ca -revoke {revoked}.pem
-{{ cat ca.pem; $ca -gencrl; }} >next.pem
-mv next.pem ca.pem"
-    );
-    host.run_program("sh", &["-c", &script]).run().code(0);
-}
-
-fn every_revocation_list_applies_to_new_hits() {
-    let host = Host::serving(2, &["--builtin", "whoami"]);
-    make_certificates(&host, &["lib", "web1", "web2", "web3"]);
-    // This CA only has the same name.
-    append_revocation_list(&host, "other-ca", "web3", "crlnumber=number");
-    append_revocation_list(&host, "ca", "web1", "crlnumber=number");
-    let (mut listener, address) = listener(&host, &[]);
-    let is_revoked = |name| match ask(&host, &address, name) {
-        Reply::Answer(_) => false,
-        Reply::Over(over) if over.code == 7 && over.text.contains("has been revoked") => true,
-        other => panic!("{name} gets {other:?}"),
-    };
-    let names = ["web1", "web2", "web3"];
-    assert_eq!(names.map(is_revoked), [true, false, false]);
-    let mut running = Encrypted::connect(&host, &address, "web2");
-    assert!(text(running.client.ask(b"x")).ends_with("request 1"));
-    append_revocation_list(&host, "ca", "web2", "crlnumber=number");
-    listener.wait_for_stderr("read the certificates again");
-    assert_eq!(names.map(is_revoked), [true, true, false]);
-    assert!(text(running.client.ask(b"x")).ends_with("request 2"));
-    drop(running);
-    append_revocation_list(&host, "ca", "web3", "");
-    listener.wait_for_stderr("not version 2; set crlnumber");
-    assert_eq!(names.map(is_revoked), [true, true, false]);
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }

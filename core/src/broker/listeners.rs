@@ -152,7 +152,7 @@ impl Listeners {
         all.sort_by_key(|PongListener { socket, .. }| {
             let lacks_certificate = socket.certificate_expires_at.is_none();
             (
-                !socket.is_unreachable,
+                !socket.is_failing(),
                 socket.trouble.is_empty(),
                 lacks_certificate,
                 socket.note.is_empty(),

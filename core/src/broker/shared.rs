@@ -174,6 +174,7 @@ impl Shared {
                 note: why,
                 calls: None,
                 expires_request,
+                is_revocation: false,
             };
             self.send(peer, Message::Close(close));
         }

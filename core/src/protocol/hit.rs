@@ -427,6 +427,9 @@ pub struct Close {
     /// Set by the broker for `zhit client --close ID`: the running request's deadline is now.
     #[cbor(n(4), default, skip_if = "fields::is_default")]
     pub expires_request: bool,
+    /// Set by a listener whose client has lost its access: the Hit ends even if that client has left (rule H9).
+    #[cbor(n(5), default, skip_if = "fields::is_default")]
+    pub is_revocation: bool,
 }
 
 wire_enum! {

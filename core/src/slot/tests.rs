@@ -261,6 +261,7 @@ fn close(attach: u32, reason: CloseReason) -> Message {
         note: String::new(),
         calls: None,
         expires_request: false,
+        is_revocation: false,
     })
 }
 
@@ -577,6 +578,27 @@ fn only_a_users_order_expires_a_request_even_one_that_has_outlived_its_client() 
             bench.receive(order);
             assert_eq!(bench.done().contains(&"*expire*".to_owned()), expires_request);
         }
+    }
+}
+
+/// Rule H9.
+#[test]
+fn a_revocation_ends_a_session_unless_another_client_has_followed() {
+    for (has_successor, revoked, is_over) in [(false, 1, true), (true, 1, false), (true, 2, true)] {
+        let mut bench = Bench::serving();
+        bench.receive(close(1, CloseReason::Detached));
+        if has_successor {
+            bench.receive(attach(2, 7));
+            bench.receive(close(2, CloseReason::Detached));
+        }
+        let mut order = close(revoked, CloseReason::Abandoned);
+        bench.receive(order.clone());
+        assert_eq!(bench.state(), "Open", "a late CLOSE of a client that has left");
+        if let Message::Close(close) = &mut order {
+            close.is_revocation = true;
+        }
+        bench.receive(order);
+        assert_eq!(bench.state() != "Open", is_over, "{has_successor} {revoked}");
     }
 }
 

@@ -293,8 +293,8 @@ pub(crate) fn short_problem(pong: &Pong) -> Option<Cell> {
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;
     let in_trouble = pong.workers.iter().filter(|worker| !worker.trouble.is_empty());
     let mut pools: BTreeSet<&str> = in_trouble.map(|worker| worker.pool.as_str()).collect();
-    let unreachable = listeners(pong).filter(|listener| listener.socket.is_unreachable);
-    pools.extend(unreachable.map(|listener| listener.pool.as_str()));
+    let failing = listeners(pong).filter(|listener| listener.socket.is_failing());
+    pools.extend(failing.map(|listener| listener.pool.as_str()));
     let (text, word) = match (hung, silent, pools.len()) {
         (0, 0, 0) if pong.trouble.is_empty() => return None,
         (0, 0, 0) => return Some(Cell::painted(one_line(&pong.trouble), Paint::Warn).or_word("trouble")),

@@ -34,7 +34,7 @@ pub(crate) fn pools_of(pong: &Pong) -> BTreeMap<&str, HostPool> {
         pool.state.add(&PoolState::of(worker));
         pool.has_worker = true;
     }
-    for listener in listeners(pong).filter(|listener| listener.socket.is_unreachable) {
+    for listener in listeners(pong).filter(|listener| listener.socket.is_failing()) {
         if let Some(pool) = pools.get_mut(listener.pool.as_str()) {
             pool.state.trouble.get_or_insert("trouble");
         }

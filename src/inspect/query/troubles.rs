@@ -169,7 +169,7 @@ fn listener_lines(pong: &Pong) -> impl Iterator<Item = Cell> {
             "pool {pool}, {}/listener {pid} at {}: {}",
             pong.host, socket.address, socket.trouble
         );
-        Cell::painted(text, if socket.is_unreachable { Paint::Bad } else { Paint::Warn })
+        Cell::painted(text, if socket.is_failing() { Paint::Bad } else { Paint::Warn })
     })
 }
 

@@ -149,9 +149,8 @@ fn a_resumed_session_is_checked_against_its_own_pool() {
     let listener = listen(&site.alpha, &site.arguments("--no-follow-layout"));
     site.wait_for_listener();
     let [key, other_key] = ["default", "other"].map(|pool| {
-        let (kind, key) = site.connect(&format!("ttl=1h\npool={pool}")).ask().unwrap();
-        assert_eq!(kind, b'E', "{key}");
-        key
+        let open = format!("zhit client --pool {pool} --wait {LONG} --ttl 1h --open");
+        site.alpha.sh(&open).code(0).text().trim().to_owned()
     });
     let resume = |key: &str, options: &str| site.connect(&format!("hit={key}\nwait=1h\n{options}"));
 
@@ -173,9 +172,28 @@ fn a_resumed_session_is_checked_against_its_own_pool() {
     drop(kept);
 
     site.reload(BOTH);
-    for key in [key, other_key] {
-        assert!(site.connect(&format!("hit={key}\nwait=1h")).is_served());
-    }
+    assert!(site.connect(&format!("hit={other_key}\nwait=1h")).is_served());
+    site.alpha.host.wait_for_slots(5);
+    site.stop(listener);
+}
+
+#[test]
+fn a_reload_ends_the_idle_sessions_that_a_revoked_guest_has_used_last() {
+    let site = Site::new(WEB);
+    let listener = listen(&site.alpha, &site.arguments("--no-follow-layout"));
+    site.wait_for_listener();
+    let [idle, taken_over] = [(); 2].map(|()| site.connect("ttl=1h").ask().unwrap().1);
+    let resume = |key: &str| site.alpha.sh(&format!("zhit client --wait {LONG} --hit {key} x"));
+    resume(&taken_over).code(0);
+    site.reload("web: {pools: [default], hits: 9}");
+    assert!(site.connect(&format!("hit={idle}\nttl=1h\nwait=1h")).is_served());
+    site.reload("");
+    site.alpha
+        .host
+        .wait_for("one session has ended", |pong| pong.workers[0].busy == 1);
+    resume(&idle).code(6);
+    resume(&taken_over).code(0);
+    site.alpha.sh(&format!("zhit client --close {taken_over}")).code(0);
     site.stop(listener);
 }
 
@@ -194,19 +212,23 @@ fn a_reload_of_one_host_fails_if_a_listener_keeps_the_guest_in_another_file() {
 }
 
 #[test]
-fn a_reload_fails_while_a_listener_cannot_use_its_revocation_list() {
+fn a_reload_fails_while_a_listener_cannot_use_its_ca_file() {
     let site = Site::new(WEB);
     let listener = listen(&site.alpha, &site.arguments(""));
     site.wait_for_listener();
-    let file = site.alpha.host.room().join("tls-clients");
+    let [file, own] = ["tls-clients", "tls-cert"].map(|name| site.alpha.host.room().join(name));
     let authority = fs::read_to_string(&file).unwrap();
-    let damaged = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
-    fs::write(&file, format!("{authority}{damaged}")).unwrap();
+    let damaged = format!("{authority}-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n");
     let reload = format!("zhit reload --layout-only --wait {LONG}");
-    let report = site.alpha.sh(&reload).code(3).text();
-    assert!(report.contains("refused: cannot use a revocation list"), "{report}");
+    for (text, cause) in [(damaged.as_str(), "is damaged"), ("", "no certificate")] {
+        fs::write(&file, text).unwrap();
+        let report = site.alpha.sh(&reload).code(3).text();
+        assert!(report.contains("refused") && report.contains(cause), "{report}");
+        assert!(site.admits());
+    }
     // A renewal that is under way revokes nothing.
-    fs::write(&file, "").unwrap();
+    fs::write(&file, authority).unwrap();
+    fs::write(own, "").unwrap();
     site.alpha.sh(&reload).code(0);
     assert!(site.admits());
     site.stop(listener);

@@ -94,6 +94,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
             note: String::new(),
             calls: None,
             expires_request: false,
+            is_revocation: false,
         };
         slot.on_message(now, Message::Open(open), out);
         slot.on_message(now, Message::Close(close), out);

@@ -599,6 +599,7 @@ fn life() -> Vec<Sample> {
             note: "root on alpha closed it".to_owned(),
             calls: Some(CALLS),
             expires_request: reason == CloseReason::Abandoned,
+            is_revocation: false,
         })
     };
     vec![
@@ -755,6 +756,7 @@ fn orders() -> Vec<Sample> {
             address: "10.0.0.1:7000".into(),
             trouble: "its certificate has expired".into(),
             is_unreachable: true,
+            has_old_clients: false,
             certificate_expires_at: Some(1_795_843_200),
             note: String::new(),
             refusals: "refused 3 callers in the last minute (--max-waiting)".into(),

@@ -128,6 +128,12 @@ impl Hit {
                 self.on_holder(now, message, out);
                 Ok(())
             }
+            Message::Close(close) if close.is_revocation => {
+                if attach == self.opened.attach {
+                    self.end(ClosedReason::Done, close.note.clone(), out);
+                }
+                Ok(())
+            }
             _ if self.is_attached(attach) || is_planted(Bug::AcceptsOldAttach) => {
                 let result = self.on_client(now, route, message, out);
                 result.map(|()| self.judge_caller(now, registration.interval, out))
