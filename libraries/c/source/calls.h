@@ -14,7 +14,7 @@ static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
 
 /**
  * Reports the method that this request calls. `row` is its index in a table of `rows` methods, and `owner` is the name
- * of its type, or NULL. The totals have one more row, for the request `all`.
+ * of its type, or NULL.
  */
 static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
     char name[ZHIT_METHOD_SIZE_];
@@ -29,8 +29,10 @@ static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const cha
     name[length + rest] = 0;
     hit->has_method = 1;
     zhit_share_method_(hit, name);
-    if (!hit->all_word) {
-        zhit_share_row_(hit, name, row, rows + 1);
+    if (hit->all_word) {
+        zhit_share_step_(hit, name, row);
+    } else {
+        zhit_share_row_(hit, name, row, rows);
     }
     zhit_send_name_(hit, 'M', name);
 }
@@ -52,11 +54,11 @@ static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
     }
 }
 
-/** Begins the request `all`, which names each of its calls. `rows` is the size of the table of methods. */
-static inline void zhit_name_all_(zhit_hit *hit, size_t rows) {
+/** Begins the request `all`, which names and times each of its calls. */
+static inline void zhit_name_all_(zhit_hit *hit) {
     hit->all_word = ZHIT_ALL_MARK_;
     zhit_share_name_(hit, "");
-    zhit_share_row_(hit, "(all)", rows, rows + 1);
+    zhit_share_block_(hit);
 }
 
 /** Ends a call of `all`, and counts it if it has run a method that has returned. */

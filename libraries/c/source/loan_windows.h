@@ -24,6 +24,8 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_share_name_(hit, name) (void)0
 #define zhit_share_row_(hit, name, row, rows) (void)((row) + (rows))
 #define zhit_share_method_(hit, name) (void)0
+#define zhit_share_block_(hit) (void)0
+#define zhit_share_step_(hit, name, method) (void)(method)
 #define zhit_share_step_end_(hit) (void)0
 #define zhit_share_raised_(hit, name) (void)0
 #define zhit_share_call_end_(hit) (void)0

@@ -10,6 +10,7 @@ import functools
 import mmap
 import socket
 import struct
+import time
 
 from zhit import server
 from zhit.server import thread
@@ -41,11 +42,18 @@ _CALLS_KEPT = 64
 _CALL_WORDS = 1 + _METHOD_WORDS + _RAISED_WORDS  # The stamp, the method's name and the exception's name.
 _SLOT_WORDS = _LAST + _CALLS_KEPT * _CALL_WORDS
 
-# This word of the memory's first page holds the byte offset of the totals. See src/worker/process/memory.rs.
+# Each slot also has a table for its latest request `all`, as in calls/block.rs: the stamp, the number of rows, the running row and its start.
+# A row has a word that is unused here, its calls and microseconds, and its name.
+_TABLE, _COUNTS, _NEW_ROW = struct.Struct("=4Q"), struct.Struct("=8x2Q"), struct.Struct(f"=24x{METHOD_BYTES}sx")
+_TIMED_MAX = 64
+_TABLE_BYTES = _TABLE.size + _TIMED_MAX * _NEW_ROW.size
+_CLOCK_BOOTTIME = 7
+
+# These words of the memory's first page hold the byte offsets of the totals and of the tables. See src/worker/process/memory.rs.
 _CALLS = 3
+_BLOCKS = 12
 
 # Sizes and offsets in bytes.
-_OFFSET_AT = _CALLS * _WORD.size
 _TOTALS_BYTES = _TOTALS_WORDS * _WORD.size
 _SLOT_BYTES = _SLOT_WORDS * _WORD.size
 _CALL_BYTES = _CALL_WORDS * _WORD.size
@@ -84,11 +92,45 @@ class Namer:
         """Makes the request count as its last call again."""
 
 
-class _InMemory(Namer):
-    __slots__ = ("_all_stamp", "_calls_at", "_first", "_memory", "_returned", "_running_at", "_stamp")
+class _Timer:
+    """Times the calls of one request `all`."""
 
-    def __init__(self, memory: mmap.mmap, slot_at: int) -> None:
-        self._memory = memory
+    __slots__ = ("_at", "_began", "_memory", "_rows", "_running", "_stamp")
+
+    def __init__(self, memory: mmap.mmap, at: int, stamp: int) -> None:
+        self._memory, self._at, self._stamp, self._began = memory, at, stamp, 0
+        self._rows: dict[str, list[int]] = {}  # Each method's number from 1, offset, calls and microseconds.
+        self._running: list[int] | None = None
+        _TABLE.pack_into(memory, at, stamp, 0, 0, 0)
+
+    def switch_to(self, method: str) -> None:
+        """Finishes the running call, and begins one of `method` unless that is empty."""
+        memory, now = self._memory, time.clock_gettime_ns(_CLOCK_BOOTTIME) // 1000
+        if _WORD.unpack_from(memory, self._at)[0] != self._stamp:  # After a hang, the slot may already be serving another Hit.
+            return
+        if row := self._running:
+            row[2] += 1
+            row[3] += now - self._began
+            _COUNTS.pack_into(memory, row[1], row[2], row[3])
+        row = self._running = (self._rows.get(method) or self._add(method)) if method else None
+        self._began = now
+        _TABLE.pack_into(memory, self._at, self._stamp, len(self._rows), row[0] if row else 0, now)
+
+    def _add(self, method: str) -> list[int]:
+        name = method if len(self._rows) < _TIMED_MAX - 1 else "(other)"
+        if name not in self._rows:
+            at = self._at + _TABLE.size + len(self._rows) * _NEW_ROW.size
+            _NEW_ROW.pack_into(self._memory, at, name.encode("utf-8", "replace"))
+            self._rows[name] = [len(self._rows) + 1, at, 0, 0]
+        return self._rows[name]
+
+
+class _InMemory(Namer):
+    __slots__ = ("_all_stamp", "_calls_at", "_first", "_memory", "_returned", "_running_at", "_stamp", "_table_at", "_timer")
+
+    def __init__(self, memory: mmap.mmap, slot_at: int, table_at: int) -> None:
+        self._memory, self._table_at = memory, table_at
+        self._timer: _Timer | None = None
         self._running_at = slot_at + _RUNNING * _WORD.size
         self._calls_at = slot_at + _LAST * _WORD.size
         self._first: int = _WORD.unpack_from(memory, slot_at + _FIRST * _WORD.size)[0]
@@ -102,6 +144,8 @@ class _InMemory(Namer):
             _WORD.pack_into(self._memory, self._running_at, stamp)
             if stamp == self._all_stamp:
                 self._write_count()
+                if self._timer:
+                    self._timer.switch_to(method)
 
     def begin_auxiliary(self, name: str = "") -> None:
         if name or not self._has_begun():
@@ -117,6 +161,7 @@ class _InMemory(Namer):
         self._stamp = 0
         if thread.connection and (stamp := self._first + thread.connection.request) != self._all_stamp:
             self._all_stamp, self._returned = stamp, 0
+            self._timer = _Timer(self._memory, self._table_at, stamp) if self._table_at else None
 
     def returned(self) -> None:
         self._returned += 1
@@ -180,13 +225,17 @@ def of_this_hit() -> Namer:
         with contextlib.suppress(OSError):  # Otherwise the reply would be delayed until TCP acknowledges the frame with the name.
             connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return _InFrames()
-    (memory, offset), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
-    slot_at = offset + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
-    return _InMemory(memory, slot_at) if slot_at < len(memory) else Namer()
+    (memory, totals_at, tables_at), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
+    slot_at = totals_at + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
+    if slot_at >= (tables_at or len(memory)):
+        return Namer()
+    return _InMemory(memory, slot_at, tables_at and tables_at + int(number) * _TABLE_BYTES)
 
 
 @functools.cache
-def _mapped(file: int) -> tuple[mmap.mmap, int]:
-    """Returns the shared memory and the offset of its call records."""
+def _mapped(file: int) -> tuple[mmap.mmap, int, int]:
+    """Returns the shared memory, and the offsets of its totals and its tables.
+
+    Needed by: 0.18.0, which has no tables, and leaves their offset 0."""
     memory = mmap.mmap(file, 0)
-    return memory, _WORD.unpack_from(memory, _OFFSET_AT)[0]
+    return memory, _WORD.unpack_from(memory, _CALLS * _WORD.size)[0], _WORD.unpack_from(memory, _BLOCKS * _WORD.size)[0]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
 use zhit_core::health::Crash;
-use zhit_core::protocol::message::{Channel, MethodWork};
+use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{HitId, Moment, SlotId, Status};
 use zhit_core::slot::{End, Hit, NextHandler, RequestProgress};
 use zhit_core::text::one_line;
@@ -219,17 +219,11 @@ impl Journal {
         let mut work = self.journals.work();
         work.add(1, u64::from(!is_ok), bytes);
         work.add_time(took);
-        let deadlines = u64::from(status == Some(Status::Deadline));
-        work.deadlines += deadlines;
-        if !call.counted_as().is_empty() {
-            let method = MethodWork {
-                name: call.counted_as().to_owned(),
-                calls: 1,
-                micros: took.as_micros() as u64,
-                raised: u64::from(!call.raised.is_empty()),
-                deadlines,
-                crashes: has_lost_call.into(),
-            };
+        let is_late = status == Some(Status::Deadline);
+        work.deadlines += u64::from(is_late);
+        let methods = call.work(now, took, is_late, has_lost_call);
+        let slowest = call.slowest(&methods);
+        for method in methods {
             method.add_to(&mut work.methods);
         }
         drop(work);
@@ -271,6 +265,7 @@ impl Journal {
             method: call.method,
             raised: call.raised,
             returned: call.returned,
+            slowest,
         };
         if matches!(status, None | Some(Status::Cancelled)) {
             self.add_unanswered();
@@ -326,6 +321,15 @@ impl Journal {
                     .unwrap_or("the error text was sent only to the client");
                 self.warn(now, seq, &format!("code {code}: {reason}"));
             }
+            // The server counts ordinary calls in its totals, but not those of a block.
+            let methods = call
+                .block
+                .as_ref()
+                .map_or_default(|_| call.work(ended_at, took, false, false));
+            let slowest = call.slowest(&methods);
+            for method in methods {
+                method.add_to(&mut self.journals.work().methods);
+            }
             let status = Some(status);
             self.add(
                 ended_at,
@@ -338,6 +342,7 @@ impl Journal {
                     method: call.method,
                     raised: call.raised,
                     returned: call.returned,
+                    slowest,
                     ..Request::default()
                 }),
             );

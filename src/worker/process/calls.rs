@@ -8,14 +8,19 @@
 //! method, which also has an error.
 //!
 //! The request `all` overwrites its names for each of its calls, and counts the methods that have returned. In the end,
-//! it has the names of its first error, or else of its last call.
+//! it has the names of its first error, or else of its last call. It also times them in a [`Block`].
 
+mod block;
 pub(crate) mod framed;
 
+use std::time::Duration;
+
+use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
 use zhit_core::text::one_line;
 
+use self::block::{Block, TABLE_WORDS};
 use crate::os::MappedWords;
 
 const METHOD_WORDS: usize = 16;
@@ -46,7 +51,7 @@ const AUXILIARY: [u8; 2] = [0, 1];
 /// count the methods that have returned.
 const ALL_MARK: u64 = 0xff00_0000_0000_00ff;
 
-/// The name of the request `all` in metrics.
+/// The name of the request `all` in metrics. Needed by: 0.18.0, which has servers that do not time its calls.
 const ALL: &str = "(all)";
 
 /// The difference between the stamps of two Hits. The first stamp stays below 2^63, so Python can add to it.
@@ -63,6 +68,8 @@ pub struct Call {
     pub kind: CallKind,
     /// If the request is `all`, how many of its methods have returned.
     pub returned: Option<u64>,
+    /// If the request is `all`, its calls.
+    pub block: Option<Block>,
 }
 
 /// The purpose of a request, according to its server.
@@ -78,9 +85,32 @@ pub enum CallKind {
 }
 
 impl Call {
-    /// The name under which metrics count the request; empty if they don't. The time of `all` belongs to no one method.
-    pub(crate) fn counted_as(&self) -> &str {
-        if self.returned.is_some() { ALL } else { &self.method }
+    /// What the request adds to each method's totals, if it `took` this long until `now`.
+    pub(crate) fn work(&self, now: Moment, took: Duration, is_late: bool, has_crashed: bool) -> Vec<MethodWork> {
+        let mut whole = MethodWork {
+            name: self.method.clone(),
+            calls: 1,
+            micros: took.as_micros() as u64,
+            raised: (!self.raised.is_empty()).into(),
+            deadlines: is_late.into(),
+            crashes: has_crashed.into(),
+        };
+        match &self.block {
+            Some(block) => return block.clone().split(now, &whole),
+            None if self.returned.is_some() => ALL.clone_into(&mut whole.name),
+            None if self.method.is_empty() => return Vec::new(),
+            None => {}
+        }
+        vec![whole]
+    }
+
+    /// If the request is `all`, the method of its [work](Self::work) in which it has spent the most time.
+    pub(crate) fn slowest(&self, work: &[MethodWork]) -> String {
+        let slowest = self
+            .block
+            .as_ref()
+            .and_then(|_| work.iter().max_by_key(|method| method.micros));
+        slowest.map_or_default(|method| method.name.clone())
     }
 
     /// Names the error and the method, such as `KeyError in price`.
@@ -107,7 +137,11 @@ pub(crate) fn name(bytes: &[u8]) -> String {
 
 /// The calls of one process.
 #[derive(Debug)]
-pub(crate) struct Calls(pub(crate) MappedWords);
+pub(crate) struct Calls {
+    pub(crate) words: MappedWords,
+    /// Each slot's table for the request `all`.
+    pub(crate) blocks: MappedWords,
+}
 
 impl Calls {
     /// The size in words for this many slots, which are numbered from 1.
@@ -115,25 +149,33 @@ impl Calls {
         TOTALS_WORDS + (slots as usize + 1) * SLOT_WORDS
     }
 
+    /// Like [`words_for`](Self::words_for), for `blocks`.
+    pub(crate) const fn block_words_for(slots: u32) -> usize {
+        (slots as usize + 1) * TABLE_WORDS
+    }
+
     pub(crate) fn of_slot(&self, slot: u32) -> SlotCalls {
-        SlotCalls(self.0.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS))
+        SlotCalls {
+            words: self.words.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS),
+            block: self.blocks.part(slot as usize * TABLE_WORDS, TABLE_WORDS),
+        }
     }
 
     /// Takes the totals for the calls that any thread has answered over a lent connection since any slot last took
     /// them.
     pub(crate) fn take_totals(&self) -> Vec<MethodWork> {
-        let rows = 0..self.0.load(USED).min(ROWS_MAX as u64) as usize;
+        let rows = 0..self.words.load(USED).min(ROWS_MAX as u64) as usize;
         let take = |row| {
-            let [calls, micros, raised] = [1, 2, 3].map(|index| self.0.take(row * ROW_WORDS + index));
+            let [calls, micros, raised] = [1, 2, 3].map(|index| self.words.take(row * ROW_WORDS + index));
             MethodWork {
-                name: name(&self.0.until_zero(NAMES + row * METHOD_WORDS, METHOD_WORDS)),
+                name: name(&self.words.until_zero(NAMES + row * METHOD_WORDS, METHOD_WORDS)),
                 calls,
                 micros,
                 raised,
                 ..MethodWork::default()
             }
         };
-        rows.filter(|row| self.0.load(row * ROW_WORDS + 1) > 0)
+        rows.filter(|row| self.words.load(row * ROW_WORDS + 1) > 0)
             .map(take)
             .collect()
     }
@@ -141,50 +183,57 @@ impl Calls {
 
 /// The calls of one slot.
 #[derive(Debug)]
-pub(crate) struct SlotCalls(MappedWords);
+pub(crate) struct SlotCalls {
+    words: MappedWords,
+    block: MappedWords,
+}
 
 impl SlotCalls {
     /// Call this before the server learns of the Hit.
     pub(crate) fn begin_hit(&self) {
-        self.0.store(RUNNING, 0);
-        self.0
-            .store(FIRST, self.0.load(FIRST).wrapping_add(HIT_STAMPS) % (1 << 63));
+        self.words.store(RUNNING, 0);
+        self.words
+            .store(FIRST, self.words.load(FIRST).wrapping_add(HIT_STAMPS) % (1 << 63));
     }
 
     /// Marks the end of the reply to this request. Only a server that takes loans must do so itself.
     pub(crate) fn on_reply(&self, request: u64) {
-        self.0.replace(RUNNING, self.0.load(FIRST).wrapping_add(request), 0);
+        self.words
+            .replace(RUNNING, self.words.load(FIRST).wrapping_add(request), 0);
     }
 
     /// The call made by `request`, which must be one of the Hit's most recent requests.
     pub(crate) fn of_request(&self, request: u64) -> Call {
-        self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()
+        self.read(self.words.load(FIRST).wrapping_add(request))
+            .unwrap_or_default()
     }
 
     /// Whether the server has reported any request of this Hit.
     pub(crate) fn has_reports(&self) -> bool {
-        let first = self.0.load(FIRST);
-        let mut stamps = (0..CALLS_KEPT).map(|place| self.0.load(LAST + place * CALL_WORDS));
+        let first = self.words.load(FIRST);
+        let mut stamps = (0..CALLS_KEPT).map(|place| self.words.load(LAST + place * CALL_WORDS));
         stamps.any(|stamp| (1..HIT_STAMPS).contains(&stamp.wrapping_sub(first)))
     }
 
     /// The method that is running, or that was running when the process exited; empty if none.
     pub(crate) fn running(&self) -> String {
-        let stamp = Some(self.0.load(RUNNING)).filter(|stamp| *stamp > self.0.load(FIRST));
+        let stamp = Some(self.words.load(RUNNING)).filter(|stamp| *stamp > self.words.load(FIRST));
         stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default().method
     }
 
     fn read(&self, stamp: u64) -> Option<Call> {
         let at = LAST + (stamp % CALLS_KEPT as u64) as usize * CALL_WORDS;
-        let call = (self.0.load(at) == stamp).then(|| {
-            let method = name(&self.0.until_zero(at + 1, METHOD_WORDS));
+        let call = (self.words.load(at) == stamp).then(|| {
+            let method = name(&self.words.until_zero(at + 1, METHOD_WORDS));
             let raised_at = at + 1 + METHOD_WORDS;
-            let is_auxiliary = method.is_empty() || self.0.load(raised_at).to_ne_bytes().starts_with(&AUXILIARY);
-            let last_word = self.0.load(raised_at - 1);
+            let is_auxiliary = method.is_empty() || self.words.load(raised_at).to_ne_bytes().starts_with(&AUXILIARY);
+            let last_word = self.words.load(raised_at - 1);
+            let returned = (last_word & ALL_MARK == ALL_MARK).then_some((last_word & !ALL_MARK) >> 8);
             Call {
                 method,
-                returned: (last_word & ALL_MARK == ALL_MARK).then_some((last_word & !ALL_MARK) >> 8),
-                raised: name(&self.0.until_zero(raised_at, RAISED_WORDS)),
+                returned,
+                block: returned.and_then(|_| Block::read(&self.block, stamp)),
+                raised: name(&self.words.until_zero(raised_at, RAISED_WORDS)),
                 kind: if is_auxiliary {
                     CallKind::Auxiliary
                 } else {
@@ -193,7 +242,7 @@ impl SlotCalls {
             }
         });
         // A later call may have overwritten it meanwhile.
-        if call.is_some() && self.0.load(at) == stamp {
+        if call.is_some() && self.words.load(at) == stamp {
             call
         } else {
             None
@@ -206,22 +255,25 @@ mod tests {
     use super::*;
 
     fn filled(word: u64) -> Calls {
-        Calls((0..Calls::words_for(1)).map(|_| word).collect())
+        let [words, blocks] =
+            [Calls::words_for(1), Calls::block_words_for(1)].map(|count| (0..count).map(|_| word).collect());
+        Calls { words, blocks }
     }
 
     #[test]
     fn a_hit_never_gets_the_names_of_an_earlier_one() {
         let slot = filled(0).of_slot(1);
         slot.begin_hit();
-        let stamp = slot.0.load(FIRST) + 1;
-        slot.0.store(LAST + CALL_WORDS, stamp);
-        slot.0.store(LAST + CALL_WORDS + 1, u64::from_ne_bytes(*b"render\0\0"));
-        slot.0.store(RUNNING, stamp);
+        let stamp = slot.words.load(FIRST) + 1;
+        slot.words.store(LAST + CALL_WORDS, stamp);
+        slot.words
+            .store(LAST + CALL_WORDS + 1, u64::from_ne_bytes(*b"render\0\0"));
+        slot.words.store(RUNNING, stamp);
         assert_eq!([slot.running(), slot.of_request(1).method], ["render"; 2]);
         assert_eq!(slot.of_request(65), Call::default());
         slot.begin_hit();
         // The earlier Hit's thread keeps running.
-        slot.0.store(RUNNING, stamp);
+        slot.words.store(RUNNING, stamp);
         assert_eq!([slot.running(), slot.of_request(1).method], [""; 2]);
     }
 

@@ -32,6 +32,8 @@ const CALLS: usize = 3;
 const MAY_STOP: usize = 4;
 /// The worker's descriptor of the pipe for a Python server's last traceback, or 0.
 const TRACEBACK_PIPE: usize = 11;
+/// The byte offset of the tables for the request `all`.
+const BLOCKS: usize = 12;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -81,14 +83,19 @@ impl LoanMemory {
         let file = rustix::fs::memfd_create("zhit-lend", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         let file = rustix::io::fcntl_dupfd_cloexec(&file, FD_MIN)?;
         let (pages, calls) = ((slots as usize + 1) * PAGE_WORDS, Calls::words_for(slots));
-        let bytes = (pages + calls) * size_of::<u64>();
+        let blocks = Calls::block_words_for(slots);
+        let bytes = (pages + calls + blocks) * size_of::<u64>();
         rustix::fs::ftruncate(&file, bytes as u64)?;
         rustix::fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         let file = File::from(file);
         let words = MappedWords::map(&file)?;
         words.store(0, MARK);
         words.store(CALLS, (pages * size_of::<u64>()) as u64);
-        let calls = Calls(words.part(pages, calls));
+        words.store(BLOCKS, ((pages + calls) * size_of::<u64>()) as u64);
+        let calls = Calls {
+            words: words.part(pages, calls),
+            blocks: words.part(pages + calls, blocks),
+        };
         let loans = AtomicU64::new(0);
         Ok((Self { words, calls, loans }, file.into()))
     }

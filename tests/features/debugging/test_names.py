@@ -40,10 +40,10 @@ class Pool:
     def logged(self):
         return {(line.get("method"), line.get("status"), line.get("raised")) for line in lines_of(self.site.log("access"))}
 
-    def totals(self):
+    def totals(self, but=("__init__", "create")):
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.port}/metrics") as reply:
             found = re.findall(r'zhit_method_(\w+)_total{pool="default",worker="\w+",method="(.+)"} (\S+)', reply.read().decode())
-        return {(method, what): float(value) for what, method, value in found if float(value) and method not in ("__init__", "create")}
+        return {(method, what): float(value) for what, method, value in found if float(value) and method not in but}
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def test_calls_errors_and_a_crash_are_logged_and_counted_by_method(site, pool, r
 
 
 @pytest.mark.parametrize("route", ROUTES)
-def test_all_is_logged_once_with_its_last_method_and_counted_apart(site, pool):
+def test_all_is_logged_once_with_its_last_method_and_counted_by_method(site, pool, route):
     start = {"do": "open"}, {"method": "create"}, {"method": "size", "of": 1}
     for more in ([], [{"method": "fail", "args": ["confidential"]}], [{"method": "confidential"}]):
         with zhit.Hit(pool.address) as hit:
@@ -96,9 +96,38 @@ def test_all_is_logged_once_with_its_last_method_and_counted_apart(site, pool):
         ("fail", None, "Broken"),
         ("Doc.merge", 2, None),
     ]
-    eventually("the metrics have the crash", lambda: ("(all)", "crashes") in pool.totals())
+    eventually("the metrics have the crash", lambda: ("Doc.merge", "crashes") in pool.totals())
     counts = {key: count for key, count in pool.totals().items() if key[1] != "seconds"}
-    assert counts == {("(all)", "calls"): 4, ("(all)", "raised"): 2, ("(all)", "crashes"): 1, ("fail", "calls"): 1, ("fail", "raised"): 1}
+    assert counts == {
+        ("Doc.size", "calls"): 4,
+        ("fail", "calls"): 2,
+        ("fail", "raised"): 2,
+        ("Doc.merge", "calls"): 1,
+        ("Doc.merge", "crashes"): 1,
+        **({("close", "calls"): 3} if "python" in route else {}),
+    }
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_the_log_names_the_method_in_which_all_has_spent_the_most_time(site, pool):
+    calls = [{"method": "size", "of": 1}] * CALLS
+    with zhit.Hit(pool.address) as hit:
+        hit.ask(all_of({"do": "open"}, {"method": "create"}, *calls, {"method": "create"}))
+    eventually("the metrics have the calls", lambda: pool.totals().get(("Doc.size", "calls")) == CALLS)
+    (line,) = eventually("the access log has the request", lambda: lines_of(site.log("access")))
+    seconds = {method: value for (method, what), value in pool.totals(but=()).items() if what == "seconds"}
+    assert line["method"] == "create" and seconds[line["slowest"]] == max(seconds.values())
+
+
+@pytest.mark.parametrize("route", ["c", "python", "far-python"])
+def test_the_deadline_of_all_counts_for_the_running_method(site, pool):
+    for seconds in limits(1):
+        with zhit.Hit(pool.address, timeout=seconds) as hit, raises(zhit.Timeout) as caught:
+            hit.ask(all_of({"do": "open"}, {"method": "create"}, {"method": "size", "of": 1}, {"method": "hang", "of": 1}))
+        if "Doc.hang" in str(caught[0]):
+            break
+    eventually("the metrics have it", lambda: pool.totals().get(("Doc.hang", "deadlines")) == 1)
+    assert pool.totals()["Doc.hang", "seconds"] > 0 and pool.totals()["Doc.size", "calls"] >= 1
 
 
 @pytest.mark.parametrize("route", ["c", "python"])

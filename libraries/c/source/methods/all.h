@@ -82,7 +82,7 @@ static inline void zhitm_run_all_(zhit_call *all) {
 /** Closes even if no call could run, unless the request is in another format. */
 static inline void zhitm_do_all_(zhit_call *all) {
     all->is_all = 1;
-    zhit_name_all_(all->hit, all->page->service->methods.count);
+    zhit_name_all_(all->hit);
     if (!all->error_module && zhitm_read_end_(all)) {
         zhitm_run_all_(all);
     }

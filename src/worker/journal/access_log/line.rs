@@ -60,6 +60,8 @@ pub(in crate::worker) struct Request {
     pub(in crate::worker) raised: String,
     /// If the request is `all`, how many of its methods have returned.
     pub(in crate::worker) returned: Option<u64>,
+    /// If the request is `all`, the method in which it spent the most time.
+    pub(in crate::worker) slowest: String,
 }
 
 #[derive(Debug)]
@@ -114,6 +116,8 @@ pub(super) struct Line<'a> {
     method: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     returned: Option<u64>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    slowest: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes_in: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -155,6 +159,7 @@ impl<'a> Line<'a> {
             seq: None,
             method: "",
             returned: None,
+            slowest: "",
             bytes_in: None,
             bytes_out: None,
             wait_ms: None,
@@ -201,6 +206,7 @@ impl<'a> Line<'a> {
                     status: Some(Shown(request.status.map_or(Ending::Lost, Ending::Status))),
                     method: &request.method,
                     returned: request.returned,
+                    slowest: &request.slowest,
                     raised: &request.raised,
                     note: &request.note,
                     stderr: &request.stderr,

@@ -1,7 +1,11 @@
 //! Assembles a request's [`Call`] from the `M` and `R` frames of a server that lacks the shared memory. Pure.
 //!
-//! The request `all` names each of its calls in turn, and then its close.
+//! The request `all` names each of its calls in turn, and then its close. The server sends each name at once, so its
+//! arrival times the calls.
 
+use zhit_core::protocol::Moment;
+
+use super::block::Block;
 use super::{Call, CallKind};
 
 /// The calls of one request, as its frames report them.
@@ -10,11 +14,13 @@ pub(crate) struct FramedCalls {
     latest: Call,
     /// The call before `latest`, if the request is `all`.
     previous: Option<Call>,
+    block: Block,
 }
 
 impl FramedCalls {
     /// Handles an `M` frame. An empty name begins an auxiliary call, whose name for the logs may follow.
-    pub(crate) fn on_named(&mut self, method: String) {
+    pub(crate) fn on_named(&mut self, now: Moment, method: String) {
+        self.block.switch_to(now, &method);
         let latest = &mut self.latest;
         if latest.kind == CallKind::Auxiliary && latest.method.is_empty() && latest.raised.is_empty() {
             latest.method = method;
@@ -52,6 +58,7 @@ impl FramedCalls {
         let call = previous.filter(|call| is_answered && (has_closed || !call.raised.is_empty()));
         Call {
             returned: self.latest.returned,
+            block: self.latest.returned.map(|_| self.block.clone()),
             ..call.unwrap_or(&self.latest).clone()
         }
     }
@@ -67,7 +74,7 @@ mod tests {
         for word in frames.split(' ') {
             match word.strip_prefix('!') {
                 Some(error) => calls.on_raised(error.to_owned()),
-                None => calls.on_named(word.replace('-', "")),
+                None => calls.on_named(Moment::ZERO, word.replace('-', "")),
             }
         }
         let call = calls.call(is_answered);

@@ -103,7 +103,7 @@ impl SocketLine {
                 if self.named.0 != self.replies + 1 {
                     self.named = (self.replies + 1, FramedCalls::default());
                 }
-                self.named.1.on_named(calls::name(name));
+                self.named.1.on_named(clock::now(), calls::name(name));
             }
             Frame::Raised(name) => self.named.1.on_raised(calls::name(name)),
             Frame::Body { last: true, .. } | Frame::Failed { .. } => {
