@@ -42,7 +42,7 @@ def test_the_variables_of_process_managers_do_not_count(site: Site) -> None:
     first = user()
     equal(user("""call(pool, 'run', 'os.environ["LISTEN_PORT"], os.environ["LISTEN_FDS"]')"""), ("8080", "1"))
     managed = {"SUPERVISOR_PROCESS_NAME": "web_01", "INVOCATION_ID": "7", "WERKZEUG_RUN_MAIN": "true", "QT_QPA_FONTDIR": "/cv2/qt/fonts"}
-    equal(pool_of(site, READS, **SAME, **managed), first)
+    equal(pool_of(site, READS, **SAME, **managed, SHLVL="17"), first)
 
 
 def test_the_log_names_the_variable_that_differs_but_not_its_value(site: Site) -> None:
