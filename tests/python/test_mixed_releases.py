@@ -145,6 +145,16 @@ def test_an_old_server_runs_later(site, previous, uses_pickle):
     equal(zhit.result(total), 42)
 
 
+def test_logging_a_proxy_of_an_old_server_warns_and_the_hit_goes_on(site, previous, capfd):
+    site.write("bill.py", "class Bill:\n    def __format__(self, spec=''): return 'bill'\n    __str__ = total = __format__")
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "bill:Bill", env=using(previous))
+    with zhit.Pool("bill:Bill", address=site.listener("--wait", "60s")).open() as bill:
+        equal((str(bill), f"{bill}", bill.total()), (repr(bill), repr(bill), "bill"))
+        with pytest.raises(TypeError, match="its zhit is too old"):
+            format(bill, "short")
+    assert "[str-placeholder]" in capfd.readouterr().err
+
+
 @pytest.mark.parametrize("uses_pickle", [False, True])
 def test_a_server_that_does_not_know_later_is_told_to_upgrade(site, uses_pickle):
     site.worker("--server", "--", sys.executable, "-c", REFUSES_ALL)

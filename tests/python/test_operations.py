@@ -209,7 +209,7 @@ def outcome(shelf, code, a, b):
 
 def judge(kind, shelf, end=None):
     """Only a blocking proxy with pickle must give each result. `end` closes the page first."""
-    prepared, printed = [], io.StringIO()
+    prepared = []
     for code, name, other in TRIALS:
         pair = [finish(shelf.make(sample)) if isinstance(sample, str) else sample for sample in (name, other)]
         prepared.append((code, name, other, *pair))
@@ -218,8 +218,7 @@ def judge(kind, shelf, end=None):
     for code, name, other, proxy, operand in prepared:
         local, source = SAMPLES[name](), code.co_filename
         expected = outcome(None, code, local, SAMPLES[other]() if isinstance(other, str) else other)
-        with contextlib.redirect_stderr(printed):
-            got = outcome(shelf, code, proxy, operand)
+        got = outcome(shelf, code, proxy, operand)
         where = f"{kind}: {source} with {name} and {other!r}: expected {expected!r}, got {got!r}"
         if source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":
             if isinstance(got, TypeError):
@@ -234,7 +233,7 @@ def judge(kind, shelf, end=None):
             assert is_advised or (isinstance(expected, Exception) and is_alike), where
         elif source in ("result = str(a)", "result = format(a)") and got == state(repr(proxy)):
             has_text = type(local).__str__ is not object.__str__ or (kind == "pickle" and type(local).__repr__ is not object.__repr__)
-            assert end or "asyncio" in kind or not has_text or f"str gives the placeholder {proxy!r}" in printed.getvalue(), where
+            assert end or "asyncio" in kind or not has_text, where
         else:
             assert got == expected, where
             assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
@@ -373,9 +372,15 @@ def test_str_on_another_thread_does_not_wait_for_the_call(pools):
         equal((texts, str(shelf)), ([repr(shelf)], "shelf"))
 
 
-def test_str_with_json_gives_the_placeholder(pools):
+def test_str_and_format_with_json_use_only_the_classes_own_methods(pools, monkeypatch):
     with pools["JSON"].open() as shelf:
-        equal(f"opened {shelf}", f"opened {shelf!r}")  # A line for the log does not fail the page.
+        file, version = shelf.make("file"), shelf.make("version")
+        equal((f"{shelf}", str(file), f"{file:pdf}", str(version)), ("shelf", "report", "report as pdf", repr(version)))
+        for name in "__str__", "__format__", "__repr__":
+            with raises(AttributeError, "private"):
+                shelf._caller.call(version, name)
+        monkeypatch.setattr(File, "__str__", lambda _: type("Markup", (str,), {})("<b>"))
+        equal(str(file), "<b>")
 
 
 def check_list(first, second):

@@ -5,6 +5,8 @@ import contextlib
 import importlib
 import io
 import itertools
+import os
+import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -22,6 +24,9 @@ class Bank:
         pass
     def __exit__(self, kind, *_):
         (self.folder / ("rolled-back" if kind else "committed")).touch()
+
+    def __str__(self):
+        return "bank"
 
     def book(self, folder, stream=None):
         self.folder = pathlib.Path(folder)
@@ -143,6 +148,26 @@ def test_a_job_that_finished_commits(bank: Any, tmp_path: Path) -> None:
         (folder := tmp_path / name).mkdir()
         bank.call("book", str(folder), *more)
         assert outcomes(folder) == {"committed"}
+
+
+def test_logging_a_proxy_does_not_commit_after_a_cancelled_call(bank: Any, tmp_path: Path) -> None:
+    page = bank.options(progress=lambda *_: page.cancel()).open()
+    with pytest.raises(zhit.Lost, match=ROLLBACK), page as instance:
+        with pytest.raises(zhit.Failed, match="cancelled"):
+            instance.outlast(str(tmp_path))
+        assert str(instance) == "bank"
+    assert outcomes(tmp_path) == {"rolled-back"}
+
+
+def test_logging_a_proxy_does_not_hide_the_loss_of_its_transaction(bank: Any, tmp_path: Path) -> None:
+    (tmp_path / "go").touch()
+    texts = []
+    with pytest.raises(zhit.Lost), bank.open() as instance:
+        instance.skim(str(tmp_path), None)
+        os.kill(server := int(server_of(tmp_path)), signal.SIGKILL)
+        eventually("the server has died", lambda: not status(server))
+        texts.append(str(instance))
+    assert texts == [repr(instance)]
 
 
 def cancel_in_block(bank: Any, folder: str, calls_again: bool) -> None:

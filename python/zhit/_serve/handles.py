@@ -94,7 +94,7 @@ class Handles:
             )
 
     def describe(self, value: object) -> Marker:
-        """Returns what the caller needs to know about an object. Without pickle, the caller can only test the object's truth value."""
+        """Returns what the caller needs to know about an object. Without pickle, the caller can only get its truth value and its text."""
         if (defined := self._descriptions.get(kind := type(value))) is None:
             defined = operations.defined_by(kind)
             if value is not self.instance:  # Every cached object slows down the cycle search at the end of the Hit.
