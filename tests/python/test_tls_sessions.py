@@ -1,6 +1,7 @@
 """Which Hits share loaded certificates and resume TLS sessions, against the real listener."""
 
 import asyncio
+import ctypes
 import os
 import shutil
 import socket
@@ -10,15 +11,17 @@ import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import zhit
-from support import Site
+from support import Site, free_port
 
 pytestmark = pytest.mark.needs("openssl")
 
 client = sys.modules[zhit.Hit.__init__.__module__]
 THREADS = 4
+PROGRAMS = Path(__file__).parent / "programs/test_tls_sessions"
 
 
 @pytest.fixture(scope="module")
@@ -89,6 +92,47 @@ def test_a_forked_child_leaves_the_sessions_to_its_parent(address, files):
             os._exit(not is_right)
     assert os.waitpid(child, 0)[1] == 0
     assert resumes(address, **files)
+
+
+@pytest.mark.parametrize("fork", ["python", "c"])
+def test_a_forked_child_closes_descriptors_but_frees_no_tls_object(address, shared_site, fork):
+    """Freeing one could wait forever for a lock of OpenSSL."""
+    assert shared_site.run(sys.executable, PROGRAMS / "forks.py", address, fork) == "closed\nthe parent continues\n"
+
+
+def test_an_issuing_ca_suffices_without_its_root(address, shared_site):
+    def certify(name, signer, extension):
+        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", f"{name}.key"]
+        shared_site.run("openssl", "req", *key, "-subj", f"/CN={name}", "-out", f"{name}.csr")
+        extensions = shared_site.write(f"{name}.extensions", f"{extension}\nsubjectKeyIdentifier=hash\nauthorityKeyIdentifier=keyid\n")
+        signing = ["-CA", f"{signer}.pem", "-CAkey", f"{signer}.key", "-set_serial", "2", "-extfile", extensions]
+        shared_site.run("openssl", "x509", "-req", "-in", f"{name}.csr", *signing, "-out", f"{name}.pem")
+
+    for name in "issuer", "sibling":
+        certify(name, "ca", "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign")
+    certify("issued", "issuer", "subjectAltName=DNS:localhost")
+    port, folder = free_port(), shared_site.folder
+    (folder / "issued.key").chmod(0o600)
+    flags = ["--wait", "60s", "--tls-cert", "issued.pem", "--tls-key", "issued.key", "--tls-clients", "ca.pem"]
+    shared_site.listener(*flags, address=f"127.0.0.1:{port}")
+    issued, files = f"tls://localhost:{port}", {"certificate": folder / "own.pem", "ca": folder / "issuer.pem"}
+
+    async def ask():
+        async with zhit.AsyncHit(issued, **files) as hit:
+            return await hit.ask(b"x")
+
+    assert not resumes(issued, **files)
+    assert asyncio.run(ask()) == b"x"
+    with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
+        resumes(issued, **{**files, "ca": folder / "sibling.pem"})
+
+
+def test_on_windows_a_failed_connection_has_the_text_of_winsock(monkeypatch):
+    address = f"tcp://127.0.0.1:{free_port()}"
+    monkeypatch.setattr(ctypes, "WinError", lambda code: OSError(code, "Winsock's text"), raising=False)
+    monkeypatch.setattr(client, "sys", SimpleNamespace(**{**vars(sys), "platform": "win32"}))
+    with pytest.raises(OSError, match="Winsock's text"):
+        zhit.Hit(address)
 
 
 def test_a_session_never_serves_another_name_and_a_failed_check_leaves_none(address, files):
