@@ -11,10 +11,10 @@ import org.apache.catalina.startup.Tomcat;
 final class Invoices extends HttpServlet {
     private static final long serialVersionUID = 1;
 
-    private final transient Zhit.Builder library;
+    private final transient Zhit.Builder library; // All web requests share it, so each one sets its options on a copy.
 
     private Invoices(String addresses) {
-        library = Zhit.builder(addresses).certificate("web.both.pem").ca("ca.pem").label("/invoice");
+        library = Zhit.builder(addresses).certificate("web.both.pem").ca("ca.pem");
     }
 
     /** Starts an embedded Tomcat. */
@@ -22,7 +22,7 @@ final class Invoices extends HttpServlet {
         var tomcat = new Tomcat();
         tomcat.setPort(Integer.parseInt(words[0]));
         tomcat.getConnector().setProperty("address", "127.0.0.1");
-        Tomcat.addServlet(tomcat.addContext("", null), "invoices", new Invoices(words[1])).addMapping("/invoice");
+        Tomcat.addServlet(tomcat.addContext("", null), "invoices", new Invoices(words[1])).addMapping("/invoice/*");
         tomcat.start();
         tomcat.getServer().await();
     }
@@ -34,7 +34,7 @@ final class Invoices extends HttpServlet {
         Path invoice = folder.resolve("invoice");
         try {
             Files.copy(request.getInputStream(), order);
-            int status = tryTransform(order, invoice);
+            int status = tryTransform(request.getRequestURI(), order, invoice);
             response.setStatus(status);
             if (status == 200) {
                 response.setContentType("text/plain; charset=UTF-8");
@@ -48,9 +48,9 @@ final class Invoices extends HttpServlet {
     }
 
     /** Returns the HTTP status. */
-    private int tryTransform(Path order, Path invoice) {
+    private int tryTransform(String label, Path order, Path invoice) {
         try (var xslt = Files.newInputStream(Path.of("invoice.xsl")); var xml = Files.newInputStream(order);
-                var result = Files.newOutputStream(invoice); var hit = library.connect()) {
+                var result = Files.newOutputStream(invoice); var hit = library.copy().label(label).connect()) {
             Xslt.of(hit).compile(xslt).apply(xml, result); // Closing the Hit frees the stylesheet.
             return 200;
         } catch (IOException error) {

@@ -8,6 +8,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.net.ssl.SSLContext;
 
@@ -17,6 +18,8 @@ final class Basics {
         optionsAreClean(words[0]);
         credentialsNeverLeak(words[0]);
         threadsGetTheirOwnReplies(words[0]);
+        onlyItsCreatorChangesBuilder(words[0]);
+        copyKeepsEveryOption();
         for (String place : List.of("progress", "upload", "download")) {
             anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Busy(5, "another pool is full"));
             anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Lost(6, "another Hit has ended", 0, 0));
@@ -65,6 +68,39 @@ final class Basics {
             }
         } finally {
             threads.shutdown();
+        }
+    }
+
+    private static void onlyItsCreatorChangesBuilder(String address) throws Exception {
+        var shared = Zhit.builder(address).pool("p");
+        var minute = Duration.ofMinutes(1);
+        List<Callable<?>> setters = List.of(() -> shared.label("/ann"), () -> shared.label(null), () -> shared.hit("k"), () -> shared.pool(null),
+            () -> shared.ttl("1m"), () -> shared.ttl(minute), () -> shared.waitFor("1m"), () -> shared.waitFor(minute), () -> shared.timeout("1m"),
+            () -> shared.timeout(minute), () -> shared.deadline(minute), () -> shared.trace("a".repeat(32)), () -> shared.trace(null),
+            () -> shared.certificate("own.pem"), () -> shared.ca("ca.pem"), () -> shared.sslContext(null), () -> shared.keepConnection(true),
+            () -> shared.waitForStreams(false));
+        var webRequest = new FutureTask<>(() -> {
+            for (var setter : setters) {
+                assert Retries.thrown(IllegalStateException.class, setter).getMessage().contains("copy()");
+            }
+            sends(shared.copy().label("/bob").connect(), "pool=p\nlabel=/bob");
+            sends(shared.connect(), "pool=p");
+            return shared.copy();
+        });
+        new Thread(webRequest).start();
+        Zhit.Builder copy = webRequest.get();
+        sends(shared.pool("q").connect(), "pool=q");
+        sends(copy.connect(), "pool=p");
+        Retries.thrown(IllegalStateException.class, () -> copy.pool("q"));
+    }
+
+    /** Fails if the builder gains an option that `copy` forgets. */
+    private static void copyKeepsEveryOption() throws Exception {
+        var builder = Zhit.builder("app.sock").trace("00-" + "a".repeat(32) + "-" + "b".repeat(16) + "-01").certificate("own.pem").ca("ca.pem")
+            .sslContext(SSLContext.getDefault()).deadline(Duration.ZERO).waitForStreams(false).keepConnection(true);
+        for (var field : Zhit.Builder.class.getDeclaredFields()) {
+            field.setAccessible(true);
+            assert field.get(builder) != null && field.get(builder).equals(field.get(builder.copy())) : field;
         }
     }
 
