@@ -4,9 +4,13 @@
 using System;
 using System.ComponentModel;
 using System.Globalization;
+using System.IO;
+using System.Net.Sockets;
 using System.Reflection;
 using System.Security.Authentication;
 using System.Text;
+using System.Threading;
+using System.Threading.Tasks;
 
 internal static class Dialling
 {
@@ -60,8 +64,10 @@ internal static class Dialling
 #endif
                 case "missing":
                     return hit.As<IShop>().Missing();
+                case "overdue":
+                    throw Explain(ErrorOfOverdueWork(), credentials);
                 default:
-                    return ExplainWindowsError(int.Parse(mode, NumberStyles.HexNumber, CultureInfo.InvariantCulture), credentials);
+                    throw Explain(WindowsError(int.Parse(mode, NumberStyles.HexNumber, CultureInfo.InvariantCulture)), credentials);
             }
         }
     }
@@ -77,7 +83,7 @@ internal static class Dialling
         catch (Zhit.Raised error)
         {
             var formatter = new System.Runtime.Serialization.Formatters.Binary.BinaryFormatter();
-            var bytes = new System.IO.MemoryStream();
+            var bytes = new MemoryStream();
             formatter.Serialize(bytes, error);
             bytes.Position = 0;
             var copy = (Zhit.Raised)formatter.Deserialize(bytes);
@@ -86,12 +92,42 @@ internal static class Dialling
     }
 #endif
 
-    // Only Windows produces these errors, so this passes one to the client in the form that SslStream gives it.
-    private static object ExplainWindowsError(int code, Zhit.Credentials credentials)
+    // A handshake that was busy with a certificate can succeed after its limit has closed the socket. A real one would take ten seconds.
+    private static Exception ErrorOfOverdueWork()
+    {
+        var socket = new WatchedSocket();
+        var limit = typeof(Zhit).GetNestedType("Address", BindingFlags.NonPublic).GetMethod("LimitAsync");
+        Func<Task> work = () => socket.Closed.Task;
+        var limited = (Task)limit.Invoke(null, new object[] { work, socket, 1, CancellationToken.None });
+        return limited.ContinueWith(task => task.IsFaulted ? task.Exception.InnerException : new IOException("no error")).Result;
+    }
+
+    // Only Windows produces these errors. This is the form that SslStream gives them.
+    private static Exception WindowsError(int code)
+    {
+        return new AuthenticationException("A call to SSPI failed, see inner exception.", new Win32Exception(code, "the text of Windows"));
+    }
+
+    private static Exception Explain(Exception error, Zhit.Credentials credentials)
     {
         var type = typeof(Zhit).GetNestedType("Handshake", BindingFlags.NonPublic);
-        var error = new AuthenticationException("A call to SSPI failed, see inner exception.", new Win32Exception(code, "the text of Windows"));
         var handshake = Activator.CreateInstance(type, null, "localhost", credentials);
-        throw (Exception)type.GetMethod("Explain", BindingFlags.NonPublic | BindingFlags.Instance).Invoke(handshake, new object[] { error });
+        return (Exception)type.GetMethod("Explain", BindingFlags.NonPublic | BindingFlags.Instance).Invoke(handshake, new object[] { error });
+    }
+
+    private sealed class WatchedSocket : Socket
+    {
+        public readonly TaskCompletionSource<bool> Closed = new TaskCompletionSource<bool>();
+
+        public WatchedSocket()
+            : base(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp)
+        {
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+            base.Dispose(disposing);
+            Closed.TrySetResult(true);
+        }
     }
 }

@@ -1,5 +1,6 @@
 """The .NET client uses its current certificate, only over TLS, and only with the listener that it has dialled."""
 
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -18,19 +19,23 @@ set -e
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=CA -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.pem
 openssl genrsa -out own.key 2048
 issue() {
-    openssl req -new -key own.key -subj /CN=localhost -addext subjectAltName=$2 |
+    openssl req -new -key own.key -subj /CN=${3:-localhost} -addext subjectAltName=$2 |
         openssl x509 -req -CA ca.pem -CAkey ca.key -set_serial 1 -copy_extensions copy -out $1.pem
     openssl pkcs12 -export -in $1.pem -inkey own.key -certpbe PBE-SHA1-3DES -keypbe PBE-SHA1-3DES -macalg sha1 -passout pass: -out $1.pfx
 }
 issue web1 DNS:web1
 issue web2 DNS:web2
+issue renewed DNS:renewed,DNS:WEB1 renamed
+issue nameless email:ann@example.test ann
+issue bob DNS:bob bob
+issue ann DNS:ann ann
 issue many $(seq -f DNS:host%g.example -s , 30),IP:127.0.0.1,DNS:LOCALHOST
 issue other 'DNS:other,DNS:*.localhost,DNS:127.0.0.1,IP:127.0.0.2'
 """
 
 SERVER = """
 import server
-server.serve(list, lambda _, request: server.label().split()[0].encode())
+server.serve(list, lambda _, request: server.label().split()[0].rstrip(",").encode())
 """
 
 
@@ -48,8 +53,8 @@ def ports(shared_site: Site) -> dict[str, int]:
     return found
 
 
-def client(site: Site, runtime: str, certificate: str) -> Callable[[str], str]:
-    command = [*fixtures.dotnet("Renewing", runtime), certificate, "ca.pem"]
+def client(site: Site, runtime: str, certificate: str, ca: str = "ca.pem") -> Callable[[str], str]:
+    command = [*fixtures.dotnet("Renewing", runtime), certificate, ca]
     process = site.start(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def hit(address: str) -> str:
@@ -65,7 +70,7 @@ def test_a_renewed_file_applies_to_the_next_hit_and_a_broken_one_changes_nothing
     shared_site: Site, ports: dict[str, int], runtime: str
 ) -> None:
     address, own = f"tls://localhost:{ports['many']}", shared_site.folder / "own.pfx"
-    first, second = ((shared_site.folder / f"{name}.pfx").read_bytes() for name in ("web1", "web2"))
+    first, second = ((shared_site.folder / f"{name}.pfx").read_bytes() for name in ("web1", "renewed"))
     own.write_bytes(first)
     hit = client(shared_site, runtime, own.name)
     assert hit(address) == "web1"
@@ -75,7 +80,34 @@ def test_a_renewed_file_applies_to_the_next_hit_and_a_broken_one_changes_nothing
     own.unlink()
     assert hit(address) == "web1"
     own.write_bytes(second)
-    assert hit(address) == "web2"
+    assert hit(address) == "renewed"
+
+
+@pytest.mark.parametrize("runtime", RUNTIMES)
+@pytest.mark.parametrize(
+    ("loaded", "stranger", "renewal"),
+    [("web1", "web2", "renewed"), ("renewed", "web1", "renewed"), ("nameless", "bob", "ann")],
+    ids=["another name", "fewer names", "another subject"],
+)
+def test_the_files_of_another_identity_are_ignored(
+    shared_site: Site, ports: dict[str, int], runtime: str, loaded: str, stranger: str, renewal: str
+) -> None:
+    def install(name: str, ca: str) -> None:
+        shutil.copy(shared_site.folder / f"{name}.pfx", shared_site.folder / "tenant.pfx")
+        shutil.copy(shared_site.folder / ca, shared_site.folder / "tenant-ca.pem")
+
+    address, caller = f"tls://localhost:{ports['many']}", "127.0.0.1" if loaded == "nameless" else loaded
+    install(loaded, "ca.pem")
+    hit = client(shared_site, runtime, "tenant.pfx", "tenant-ca.pem")
+    assert hit(address) == caller
+    install(stranger, "ca.pem")
+    assert hit(address) == caller
+    install(stranger, "other.pem")
+    assert hit(address) == caller
+    install(renewal, "ca.pem")
+    assert hit(address) == renewal
+    install(renewal, "other.pem")
+    assert "has a CA that you trust" in hit(address)
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)

@@ -1,6 +1,7 @@
 """How the .NET client chooses an address, whom it trusts, and what it reports if that fails. Dialling.cs runs the Hits."""
 
 import contextlib
+import http.server
 import select
 import socket
 import subprocess
@@ -38,6 +39,18 @@ cat host.pem issuing.pem root.pem >host.chain
 cat cousin.pem sibling.pem issuing.pem root.pem >cousin.chain
 cat forged.pem issuing.pem root.pem >forged.chain
 openssl pkcs12 -export -in web.pem -inkey web.key -out web.pfx -passout pass: -certpbe PBE-SHA1-3DES -keypbe PBE-SHA1-3DES -macalg sha1
+"""
+
+WITH_URLS = """
+set -e
+make() {
+    name=$1 issuer=$2; shift 2
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name -keyout $name.key -out $name.pem \
+        -CA $issuer.pem -CAkey $issuer.key -addext "authorityInfoAccess=caIssuers;URI:$0/$issuer.crt" "$@"
+}
+make linked-ca root
+make linked linked-ca -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost
+cat linked.pem linked.key >linked.both
 """
 
 SHOP = """
@@ -120,9 +133,9 @@ def host(shared_site):
     return shared_site
 
 
-def listen(host, *options, name="host", chain="pem"):
+def listen(host, *options, name="host", chain="pem", clients="issuing.pem"):
     port = free_port()
-    tls = ["--tls-cert", f"{name}.{chain}", "--tls-key", f"{name}.key", "--tls-clients", "issuing.pem"] if name else []
+    tls = ["--tls-cert", f"{name}.{chain}", "--tls-key", f"{name}.key", "--tls-clients", clients] if name else []
     host.listener("--wait", f"{PATIENCE}s", *tls, *options, address=f"127.0.0.1:{port}")
     return f"tls://localhost:{port}" if name else f"tcp://127.0.0.1:{port}"
 
@@ -216,6 +229,33 @@ def test_a_silent_listener_gets_the_full_time_if_no_other_connects(host, tls, ru
 def test_a_blocking_call_reports_a_silent_listener(host, tls, runtime):
     silent = Relay(tls).open(pause=PATIENCE).address
     assert Client(host, runtime)("blocking", silent) == f"IOException: cannot connect to {silent}: no answer within 3000 ms"
+
+
+@BOTH
+def test_a_handshake_that_succeeds_after_its_limit_reports_the_limit(host, runtime):
+    assert Client(host, runtime)("overdue", "unused").startswith("TimeoutException: the TLS handshake did not finish within 10000 ms")
+
+
+@MODES
+def test_a_handshake_with_a_ca_downloads_nothing(host, mode):
+    """Each certificate has its issuer's URL. The client sends the issuing CA from its `ca`, since this listener knows only the root."""
+    requested = []
+
+    class Pki(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            requested.append(self.path)
+            self.send_error(404)
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Pki) as pki:
+        threading.Thread(target=pki.serve_forever, args=[0.01], daemon=True).start()
+        host.run("sh", "-c", WITH_URLS, f"http://127.0.0.1:{pki.server_port}")
+        hit = Client(host, "dotnet", {"no_proxy": "127.0.0.1"})
+        address = listen(host, name="linked", clients="root.pem")
+        outcomes = [hit(mode, address, certificate="linked.both", ca=ca) for ca in ("linked-ca.pem", "root.pem")]
+        pki.shutdown()
+    assert not requested
+    assert outcomes[0] == "echo"
+    assert "check that the listener's certificate" in outcomes[1]
 
 
 @BOTH

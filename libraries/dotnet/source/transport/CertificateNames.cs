@@ -1,27 +1,35 @@
-#if !NET
-// Checks that a certificate names a host. Mono skips this check unless the system trusts the certificate's CA.
+// Reads the names in a certificate.
 private static class CertificateNames
 {
+#if !NET
+    // Mono checks that a certificate names the host only if the system trusts the certificate's CA.
     public static readonly bool IsNeeded = Type.GetType("Mono.Runtime") != null;
 
-    private const string AlternativeNames = "2.5.29.17";
-    private const byte DnsTag = 0x82;
     private const byte AddressTag = 0x87;
+#endif
+    private const byte DnsTag = 0x82;
+    private const string AlternativeNames = "2.5.29.17";
 
+    // Whether `next` is a renewal of `loaded`, as opposed to another caller's certificate. Listeners identify a guest by its DNS names.
+    public static bool KeepIdentity(X509Certificate2 loaded, X509Certificate2 next)
+    {
+        var names = DnsNamesOf(loaded).ToList();
+        return names.Count == 0 ? loaded.Subject == next.Subject : !names.Except(DnsNamesOf(next), StringComparer.OrdinalIgnoreCase).Any();
+    }
+
+#if !NET
     // Like .NET, it accepts the common name of a certificate without alternative names.
     public static bool Include(X509Certificate2 certificate, string host)
     {
-        var extension = certificate.Extensions[AlternativeNames];
-        if (extension == null)
+        if (certificate.Extensions[AlternativeNames] == null)
         {
             return Matches(certificate.GetNameInfo(X509NameType.DnsName, false) ?? "", host);
         }
 
         IPAddress address;
-        var names = ElementsOf(extension.RawData).SelectMany(sequence => ElementsOf(sequence.Value));
         return IPAddress.TryParse(host, out address)
-            ? names.Any(name => name.Key == AddressTag && name.Value.SequenceEqual(address.GetAddressBytes()))
-            : names.Any(name => name.Key == DnsTag && Matches(Encoding.ASCII.GetString(name.Value), host));
+            ? NamesOf(certificate, AddressTag).Any(name => name.SequenceEqual(address.GetAddressBytes()))
+            : DnsNamesOf(certificate).Any(name => Matches(name, host));
     }
 
     // A wildcard stands for exactly one label.
@@ -31,6 +39,19 @@ private static class CertificateNames
         var dot = host.IndexOf('.');
         return name.Equals(host, StringComparison.OrdinalIgnoreCase)
             || (dot > 0 && name.Equals("*" + host.Substring(dot), StringComparison.OrdinalIgnoreCase));
+    }
+#endif
+
+    private static IEnumerable<string> DnsNamesOf(X509Certificate2 certificate)
+    {
+        return NamesOf(certificate, DnsTag).Select(name => Encoding.ASCII.GetString(name));
+    }
+
+    private static IEnumerable<byte[]> NamesOf(X509Certificate2 certificate, byte tag)
+    {
+        var extension = certificate.Extensions[AlternativeNames];
+        return extension == null ? Enumerable.Empty<byte[]>()
+            : ElementsOf(extension.RawData).SelectMany(list => ElementsOf(list.Value)).Where(name => name.Key == tag).Select(name => name.Value);
     }
 
     // Splits DER into tags and contents, and stops at anything malformed.
@@ -57,4 +78,3 @@ private static class CertificateNames
         }
     }
 }
-#endif

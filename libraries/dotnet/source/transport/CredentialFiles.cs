@@ -20,7 +20,7 @@ private sealed class CredentialFiles
         var mayHaveChanged = (_own != null && _own.Differs()) || (_authorities != null && _authorities.Differs());
         lock (_lock)
         {
-            if (mayHaveChanged && ((_own != null && _own.TryReload()) | (_authorities != null && _authorities.TryReload())))
+            if (mayHaveChanged && TryReload())
             {
                 _current = Combine();
             }
@@ -97,6 +97,20 @@ private sealed class CredentialFiles
         }
     }
 
+    private static X509Certificate2 OwnerOf(X509Certificate2Collection chain)
+    {
+        return chain.Cast<X509Certificate2>().First(one => one.HasPrivateKey);
+    }
+
+    // An application may load several tenants through the same temporary files. While the certificate's file is another tenant's, so may
+    // be the file with the CAs.
+    private bool TryReload()
+    {
+        var isRenewed = _own != null && _own.TryReload(next => CertificateNames.KeepIdentity(OwnerOf(_own.Certificates), OwnerOf(next)));
+        var followsAuthorities = _authorities != null && (_own == null || !_own.IsRejected);
+        return (followsAuthorities && _authorities.TryReload(next => true)) || isRenewed;
+    }
+
     private Credentials Combine()
     {
         var chain = _own == null ? new List<X509Certificate2>() : _own.Certificates.Cast<X509Certificate2>().ToList();
@@ -105,7 +119,7 @@ private sealed class CredentialFiles
         return new Credentials(own, intermediates, _authorities == null ? null : _authorities.Certificates);
     }
 
-    // One file, and the certificates in its last valid content.
+    // One file, and the certificates that were last adopted from it.
     private sealed class CertificateFile
     {
         private readonly string _path;
@@ -123,14 +137,17 @@ private sealed class CredentialFiles
 
         public X509Certificate2Collection Certificates { get; private set; }
 
+        // Whether the file's last valid content was not adopted.
+        public bool IsRejected { get; private set; }
+
         // Needs no lock, so Hits do not wait for each other's reads.
         public bool Differs()
         {
             return ReadIfChanged() != null;
         }
 
-        // Returns whether the file has new, valid content.
-        public bool TryReload()
+        // Returns whether it has adopted new content.
+        public bool TryReload(Func<X509Certificate2Collection, bool> mayAdopt)
         {
             var content = ReadIfChanged();
             if (content == null)
@@ -140,15 +157,17 @@ private sealed class CredentialFiles
 
             try
             {
-                Certificates = _parse(content);
+                var next = _parse(content);
+                IsRejected = !mayAdopt(next);
+                Certificates = IsRejected ? Certificates : next;
             }
             catch (SystemException)
             {
                 return false; // A renewal may have written only half of it so far. The runtimes throw various types for that.
             }
 
-            _content = content;
-            return true;
+            _content = content; // Even if it was rejected, so that later Hits need not parse it again.
+            return !IsRejected;
         }
 
         private byte[] ReadIfChanged()

@@ -84,6 +84,14 @@ private sealed class Handshake
     // SslStream throws AuthenticationException for almost any cause, and its message rarely says more than "see inner exception".
     private Exception Explain(Exception error)
     {
+        if (error is TimeoutException)
+        {
+            return new TimeoutException(
+                "the TLS handshake did not finish within " + HandshakeMilliseconds + " ms; check that the listener responds, "
+                + "and install its CA in this machine's certificate store in case the system is trying to download it",
+                error);
+        }
+
         var causes = CausesOf(error).ToList();
         var codes = causes.OfType<Win32Exception>().Select(cause => cause.NativeErrorCode).ToList();
         if (causes.OfType<SocketException>().Any(cause => cause.SocketErrorCode == SocketError.TimedOut
