@@ -4,6 +4,10 @@
 #include <future>
 #include <sstream>
 
+// One shared library of test_cut_streams.py, compiled as C and as C++. It calls `step` until that returns 0.
+extern "C" void repeat_in_c(int (*step)(void *), void *data);
+void repeat_in_cpp(int (*step)(void *), void *data);
+
 namespace {
 
 std::string ending;
@@ -56,10 +60,59 @@ std::string drain_in_destructor(std::istream &data) {
     return read_all(data);
 }
 
+int skip_some(void *data) {
+    return static_cast<std::istream *>(data)->ignore(1000).good();
+}
+
+std::string unwind_c(std::istream &data) {
+    repeat_in_c(skip_some, &data);
+    return "went on";
+}
+
+std::string unwind_c_on_another_thread(std::istream &data) {
+    return std::async(std::launch::async, unwind_c, std::ref(data)).get();
+}
+
+std::string catch_outside_c(std::istream &data) {
+    try {
+        return unwind_c(data);
+    } catch (const std::runtime_error &) {
+        return "caught";
+    }
+}
+
+std::string unwind_cpp(std::istream &data) {
+    repeat_in_cpp(skip_some, &data);
+    return "went on";
+}
+
+std::string go_bad_in_c(std::istream &data) {
+    data.exceptions(std::ios::goodbit);
+    repeat_in_c(skip_some, &data);
+    return data.bad() ? "bad" : "went on";
+}
+
+std::string carry_around_c(std::istream &data) {
+    static std::exception_ptr saved;
+    auto step = [](void *stream) {
+        try {
+            return skip_some(stream);
+        } catch (...) {
+            saved = std::current_exception();
+            return 0;
+        }
+    };
+    repeat_in_c(step, &data);
+    if (saved) {
+        std::rethrow_exception(std::exchange(saved, nullptr));
+    }
+    return "went on";
+}
+
 // NOLINTNEXTLINE(bugprone-exception-escape): like a C library's callback, it must get no exception.
 void write_in_callback(std::ostream &out) noexcept {
-    while (out << std::string(1000, 'x')) {
-    }
+    repeat_in_c([](void *to) { return int{(*static_cast<std::ostream *>(to) << std::string(1000, 'x')).good()}; },
+                &out);
     out << "trailer" << std::flush;
     ending = "bad";
 }
@@ -83,6 +136,13 @@ int main() {
     server.function("copy_without_exceptions(data)", recorded(copy_without_exceptions));
     server.function("read_on_another_thread(data)", recorded(read_on_another_thread));
     server.function("drain_in_destructor(data)", recorded(drain_in_destructor));
+    server.function("unwind_c(data)", recorded(unwind_c));
+    server.function("unwind_c_on_another_thread(data)", recorded(unwind_c_on_another_thread));
+    server.function("catch_outside_c(data)", recorded(catch_outside_c));
+    server.function("unwind_cpp(data)", recorded(unwind_cpp));
+    server.function("go_bad_in_c(data)", recorded(go_bad_in_c));
+    server.function("carry_around_c(data)", recorded(carry_around_c));
+    server.function("pid()", getpid);
     server.function("write_in_callback()", write_in_callback);
     server.function("write_with_exceptions()", write_with_exceptions);
     server.function("spoil(throws)", [](bool throws, std::ostream &out) {

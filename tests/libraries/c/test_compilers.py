@@ -6,12 +6,14 @@ import sys
 import fixtures
 import pytest
 from common import SERVER
-from support import LIBRARIES, PATIENCE
+from support import LIBRARIES, PATIENCE, ROOT
 
 pytestmark = pytest.mark.needs("gcc", "g++")
 
 NEEDS_CLANG = pytest.mark.needs("clang", "clang++", "-fsanitize=address,undefined")
 DRIVER = LIBRARIES / "conformance/drivers/c-methods/driver.c"
+POPPLER = "/usr/include/poppler/cpp"
+MINGW_CPP = "x86_64-w64-mingw32-g++"
 # Clang may warn about padding, old standards, casts that C needs, and pointer arithmetic.
 ALLOWED = (
     "padded",
@@ -57,6 +59,16 @@ using namespace zhit;
 static_assert(sizeof then(start) == 1 && sizeof then(start, stop) == 1 && sizeof ::then(count, print) == 1);
 auto checked = zhit::then(count, print);
 void ambiguous() { then(count, print); }
+"""
+OPAQUE_HANDLE = """
+#include "zhit.hpp"
+struct engine;
+extern "C" engine *engine_open(), *engine_parent(engine *);
+extern "C" void engine_close(engine *);
+void bind_engine(zhit::server &server) {
+    server.type<engine>("Engine", engine_close).method("parent()", engine_parent, zhit::borrowed);
+    server.function("open()", engine_open, zhit::owned);
+}
 """
 TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
 WRONG = {
@@ -161,6 +173,27 @@ def test_a_server_with_methods_compiles_as_cpp11(exceptions):
 
 def test_the_cpp_header_leaves_the_applications_names_alone():
     fixtures.c(OWN_NAMES, "-std=gnu++17", "-fsyntax-only", name="names.cpp")
+
+
+@pytest.mark.parametrize(
+    ("compiler", "example", "flags"),
+    [
+        pytest.param("g++", "poppler", [f"-isystem{POPPLER}"], marks=pytest.mark.needs(f"{POPPLER}/poppler-document.h")),
+        pytest.param(MINGW_CPP, "dll", [], marks=[pytest.mark.release, pytest.mark.needs(MINGW_CPP)]),
+    ],
+)
+def test_an_opaque_handle_and_an_example_compile_without_gccs_dialect(site, compiler, example, flags):
+    # The system's headers need __GNUC__, and so does zhit.h on Linux. Only the other copies lose it.
+    for name in "zhit.h", "zhit_methods.h", "zhit.hpp":
+        text = (LIBRARIES / "c" / name).read_text()
+        site.write(name, text if (name, compiler) == ("zhit.h", "g++") else text.replace("__GNUC__", "UNDEFINED"))
+    source = site.write("server.cpp", OPAQUE_HANDLE + (ROOT / "examples" / example / "server.cpp").read_text())
+    site.run(compiler, "-std=c++17", "-fsyntax-only", "-Wall", "-Wextra", "-Werror", *flags, source, seconds=3 * PATIENCE)
+
+
+def test_on_macos_the_first_error_says_what_is_supported(site):
+    site.run("gcc", "-E", "-U__linux__", "-D__APPLE__", LIBRARIES / "c/zhit.h", code=1, env={"LC_ALL": "C"})
+    assert "supports only Linux and Windows" in re.findall(r"error: (.*)", site.log("run"))[0]
 
 
 def test_a_call_of_the_applications_then_never_reaches_ours(site):

@@ -1,15 +1,16 @@
-"""If its caller leaves, an upload unwinds the method, and a download goes bad. Neither ends the server."""
+"""If its caller leaves, an upload unwinds the method, and a download goes bad. Only a leak in a C library retires the server."""
 
 import json
 from contextlib import closing
+from pathlib import Path
 
 import fixtures
 import pytest
 import zhit
 from common import Page
-from support import raises
+from support import eventually, raises
 
-pytestmark = pytest.mark.needs("c++", "-fsanitize=address,undefined")
+pytestmark = pytest.mark.needs("cc", "c++", "-fsanitize=address,undefined")
 
 BUILDS = [
     pytest.param(["-fsanitize=address,undefined"], id="sanitized"),
@@ -22,26 +23,49 @@ ENDINGS = {
     "drain_in_destructor": "unwound",
     "read_in_callback": "bad",
     "copy_without_exceptions": "bad",
+    "unwind_cpp": "unwound",
+    "go_bad_in_c": "bad",
+    "carry_around_c": "unwound",
 }
+LIBRARY = "void repeat_in_%s(int (*step)(void *), void *data) { while (step(data)) {} }\n"
+
+
+def cut_upload(address: str, method: str) -> None:
+    with closing(Page(address)) as raw:
+        line = json.dumps({"method": method, "args": [{"$": "stream", "v": 0}]}).encode()
+        raw.send(line + b"\n" + bytes(3_000_000), b"D")  # The sockets cannot hold it all, so the method has begun.
 
 
 @pytest.fixture(scope="module", params=BUILDS)
 def address(request, shared_site):
     """With one slot, a Hit starts only after the previous one's method has ended."""
-    program = fixtures.c(fixtures.TESTS / "c/cut_streams.cpp", *fixtures.WARNINGS, *request.param)
+    libraries = [f"-Wl,{fixtures.c(LIBRARY % kind, '-shared', '-fPIC', name=f'in_{kind}.{kind}')}" for kind in ("c", "cpp")]
+    program = fixtures.c(fixtures.TESTS / "c/cut_streams.cpp", *fixtures.WARNINGS, *request.param, *libraries)
     pool = f"build{request.param_index}"
     shared_site.worker("--pool", pool, "--slots", "1", "--server", "--", program)
     return shared_site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock")
 
 
 @pytest.mark.parametrize(("method", "ending"), ENDINGS.items())
-def test_a_method_cannot_mistake_a_cut_upload_for_a_whole_one(address, pool, method, ending):
+def test_a_method_cannot_mistake_a_cut_upload_for_a_whole_one(address, pool, log, method, ending):
+    pid = pool.call("pid")
     pool.call(method, b"whole")
     assert pool.call("ending") == "went on"
-    with closing(Page(address)) as raw:
-        line = json.dumps({"method": method, "args": [{"$": "stream", "v": 0}]}).encode()
-        raw.send(line + b"\n" + bytes(3_000_000), b"D")  # The sockets cannot hold it all, so the method has begun.
-    assert pool.call("ending") == ending
+    cut_upload(address, method)
+    assert (pool.call("ending"), pool.call("pid")) == (ending, pid)
+    assert "retires" not in log()
+
+
+@pytest.mark.parametrize("method", ["unwind_c", "unwind_c_on_another_thread", "catch_outside_c"])
+def test_a_cut_upload_that_unwinds_a_c_library_retires_the_process(address, pool, log, method):
+    pid = pool.call("pid")
+    pool.call(method, b"whole")
+    assert pool.call("pid") == pid
+    cut_upload(address, method)
+    eventually("the process has exited", lambda: not Path("/proc", str(pid)).exists())
+    assert pool.call("pid") != pid
+    eventually("the log says why", lambda: "/in_c, which leaks memory, so this process retires; to avoid this, call" in log())
+    assert f"a cut upload to {method}(" in log()
 
 
 @pytest.mark.parametrize(("method", "ending"), [("write_in_callback", "bad"), ("write_with_exceptions", "unwound")])

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import fixtures
 import pytest
+import zhit
 from common import Page, frame
 from support import PATIENCE, equal_bytes, eventually
 
@@ -31,12 +32,37 @@ int main(void) {
 }
 """
 
+# Only a result that was copied keeps its "a".
+VIEWS_C = """
+#include "zhit_methods.h"
+
+static char shared, *bytes[3];
+
+static void views(zhit_call *call) {
+    bytes[0] = &shared;
+    bytes[1] = zhit_alloc(call, 1);
+    zhit_defer(call, free, bytes[2] = malloc(1));
+    for (int i = 0; i < 3; i++) zhit_return_view(call, "bytes", memset(bytes[i], 'a', 1), 1);
+}
+
+static void around(zhit_call *call) {
+    zhit_run(call);
+    for (int i = 0; i < 3; i++) *bytes[i] = 'b';
+}
+
+int main(void) {
+    static const zhit_method methods[] = {{"views()", views}, {NULL, NULL}};
+    zhit_methods options = {.size = sizeof options, .methods = methods, .around = around};
+    return zhit_serve_methods(&options, NULL);
+}
+"""
+
 
 class Server:
     """A new server with one Hit. A shared one would remember the peak memory of other cases."""
 
-    def __init__(self, site, program):
-        site.worker("--server", "--", program)
+    def __init__(self, site, *program):
+        site.worker("--slots", "2", "--server", "--", *program)
         self.page, self.dice = Page(site.listener("--wait", "30s")), random.Random(1)
         self.process = Path("/proc", str(json.loads(self.call("pid")[0])["value"]))
 
@@ -65,13 +91,46 @@ def server(site, program):
         yield server
 
 
-def test_a_large_value_needs_no_extra_copy_and_an_idle_server_frees_it(server):
-    body, idle = server.dice.randbytes(20 * MB), server.megabytes("VmRSS")
-    equal_bytes(server.call("view", BYTES, data=body)[1], body)
-    assert server.megabytes("VmHWM") < idle + 25
-    eventually("the idle server has freed its block", lambda: server.megabytes("VmRSS") < idle + 5)
-    equal_bytes(server.call("copy", BYTES, data=body)[1], body)
-    assert server.megabytes("VmHWM") < idle + 45
+@pytest.mark.parametrize("words", [[], ["around"]], ids=["plain", "around"])
+def test_a_large_value_needs_no_extra_copy_and_an_idle_server_frees_it(site, program, words):
+    server = Server(site, program, *words)
+    with closing(server.page):
+        body, idle = server.dice.randbytes(20 * MB), server.megabytes("VmRSS")
+        equal_bytes(server.call("view", BYTES, data=body)[1], body)
+        assert server.megabytes("VmHWM") < idle + 25
+        eventually("the idle server has freed its block", lambda: server.megabytes("VmRSS") < idle + 5)
+        equal_bytes(server.call("copy", BYTES, data=body)[1], body)
+        assert server.megabytes("VmHWM") < idle + 45
+
+
+def test_with_several_slots_a_lock_in_around_covers_every_borrowed_result(site, program):
+    site.worker("--slots", "2", "--server", "--", program, "around")
+    with zhit.Pool(address=site.listener("--wait", "30s")).open() as hit:
+        results = {
+            "view": hit.lend_view(),
+            "numbers": hit.lend_numbers(),
+            "text": hit.lend_text(),
+            "pointer": hit.lend_pointer().encode(),
+            "reference": hit.lend_reference()[:-1],
+            "view in a record": hit.lend_record()["pixels"],
+            "text in a record": hit.lend_record()["text"].encode(),
+            "optional in a list": hit.lend_list()[0],
+            "item": next(iter(hit.lend_items())),
+            "zhit_return_view": hit.lend_in_c(),
+        }
+    assert [kind for kind, result in results.items() if set(result) != set(b"a")] == []
+
+
+@pytest.mark.parametrize(("slots", "words"), [("2", []), ("1", ["around"])], ids=["without around", "one slot"])
+def test_other_servers_send_a_borrowed_view_without_a_copy(site, program, slots, words):
+    site.worker("--slots", slots, "--server", "--", program, *words)
+    assert set(zhit.Pool(address=site.listener("--wait", "30s")).call("overwritten")[0]) == set(b"b")
+
+
+@pytest.mark.needs("cc")
+def test_a_server_in_c_copies_only_the_views_that_another_slot_could_change(site):
+    site.worker("--slots", "2", "--server", "--", fixtures.c(VIEWS_C, "-pthread", *fixtures.PEDANTIC, name="views.c"))
+    assert zhit.Pool(address=site.listener("--wait", "30s")).call("views") == [b"a", b"b", b"b"]
 
 
 @pytest.mark.needs("cc")

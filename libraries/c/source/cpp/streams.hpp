@@ -66,11 +66,13 @@ struct upload : sequential {
     std::istream stream{this};
     bool is_capped = false;  /* in_avail may not have seen the end, and no piece has followed */
     bool has_waited = false; /* the library has used a read that waits */
+    leak_check leaks;
 
     explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
         stream.exceptions(std::ios::badbit);
     }
     void finish() {
+        leaks.finish(call);
         if (is_capped && gptr() == egptr()) {
             zhitm_warn_once_(
                 method, ZHITM_LOOKAHEAD_,
@@ -92,12 +94,17 @@ struct upload : sequential {
      */
     [[noreturn]] void interrupt() {
         const char *reason = "the call has failed"; /* the page gets the first error */
-        if (!(stream.exceptions() & std::ios::badbit)) {
-            stream.setstate(std::ios::badbit);
-        } else if (running_call == call && std::uncaught_exceptions() == 0) {
-            throw_through_streams(reason);
+        try {
+            if (!(stream.exceptions() & std::ios::badbit)) {
+                stream.setstate(std::ios::badbit);
+            } else if (running_call == call && std::uncaught_exceptions() == 0) {
+                throw_through_streams(reason);
+            }
+            throw std::runtime_error(reason);
+        } catch (const std::runtime_error &thrown) {
+            leaks.watch(thrown);
+            throw;
         }
-        throw std::runtime_error(reason);
     }
     /** Reads at least `least` bytes, unless the stream ends. */
     std::streamsize receive(char *to, std::streamsize least, std::streamsize most) {

@@ -49,7 +49,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
         zhitm_abort_(call, "it returns without zhit_end_list or zhit_end_map");
     }
     if (call->has_collected) {
-        zhit_return_view(call, "bytes", call->page->collected.bytes, call->page->collected.length);
+        zhitm_return_bytes_(call, call->page->collected.bytes, call->page->collected.length, 0);
     }
     call->is_list |= call->result_count > 1;
     if (call->is_list) {

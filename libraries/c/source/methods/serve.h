@@ -100,6 +100,7 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
         return 0;
     }
     service->is_checked = zhitm_is_checked_();
+    service->copies_views = user->around != NULL;
     service->generator_type.name = "a generator";
     zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, user->enums, &service->arena, 1};
     return zhitm_check_types_(user->types) && zhitm_check_enums_(user) && zhitm_check_errors_(user->errors) &&
@@ -117,6 +118,7 @@ static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
         return 1;
     }
 #endif
+    service->copies_views &= zhit_number_of_variable_("ZHIT_SLOTS") != 1; /* the copies of a template may differ */
     /* Each process gets its own range of handle numbers. All are below 2^53, so every language can represent them. */
     service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
     zhit_server server;

@@ -64,7 +64,7 @@ template <class How, class V> void write_bulk(zhit_call *call, V &&items) {
     if constexpr (How::takes_bulk && is_any<V, std::vector<Item>, std::string>) {
         if (items.size() * sizeof(Item) >= bulk_bytes) {
             auto *kept = new V(std::forward<V>(items));
-            zhit_return_view(call, raw<Item>::name, kept->data(), kept->size());
+            zhitm_return_view_(call, raw<Item>::name, kept->data(), kept->size(), 0);
             return zhit_defer(call, detail::destroy<V>, kept);
         }
     }
