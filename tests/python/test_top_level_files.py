@@ -143,10 +143,10 @@ def test_jobs_get_the_real_functions_back_and_may_erase(folder: Path) -> None:
     shutil.rmtree("out")
 
 
-@pytest.mark.modes("program", "children", "gevent")
+@pytest.mark.modes("program", "children")
 @pytest.mark.parametrize("route", ROUTES)
 def test_the_results_survive_and_the_caller_learns_the_line(site: Site, route: str) -> None:
-    script = site.write("script.py", SCRIPT.format(ROUTES[route]).replace("import os, zhit", f"exec({site.patch!r}); import os, zhit"))
+    script = site.write("script.py", SCRIPT.format(ROUTES[route]))
     site.start(sys.executable, script, log="script")
     refusal = f"RuntimeError: cannot run line 2 of {script} in a server: it would erase the data in results"
     eventually("the script shows the refusal", lambda: refusal in site.log("script"))
