@@ -776,7 +776,6 @@ def test_a_c_server_that_may_write_elsewhere_keeps_its_own_choice_for_sqlite(sit
     equal((scratch / "file").read_text(), "unset\n")
 
 
-def test_a_sandbox_with_more_slots_warns(site):
-    user = User(site, "'lib:Lib', preload=True, sandbox=True, max_hits=1, slots=2")
-    assert isinstance(user(), int)
-    eventually("the log has the warning", lambda: re.search("WARN.*the sandbox does not separate them", site.log("user")))
+def test_one_hit_for_each_process_is_refused_with_more_slots():
+    with pytest.raises(ValueError, match="write processes=2"):
+        zhit.Pool("lib:Lib", preload=True, sandbox=True, max_hits=1, slots=2)

@@ -78,6 +78,8 @@ def flags(
             found.append(f"--{name.replace('_', '-')}={count(name, number)}")
     if slots is not None and slots < processes:
         raise ValueError(f"cannot use slots={slots} with processes={processes}: each process needs a slot; leave out slots")
+    if slots is not None and slots > processes and max_hits == 1:
+        raise ValueError(f"cannot use slots={slots} with max_hits=1: Hits would share a process; write processes={slots} instead")
     for name, duration in times.items():
         if (duration := limit(duration)) is not None:
             seconds(name, duration)
