@@ -50,8 +50,8 @@ impl LastingHits {
         self.0.insert(session.key(), lasting);
     }
 
-    /// Records that a client has attached with this number. It doesn't count as a user yet, because it may be refused.
-    pub(super) fn on_attached(&mut self, hit: HitKey, attach: Attach) {
+    /// Records that a client has attached with this number, but may not use the session.
+    pub(super) fn on_refused(&mut self, hit: HitKey, attach: Attach) {
         if let Some(lasting) = self.0.get_mut(&hit)
             && lasting.attach.0.checked_add(1) == Some(attach.0)
         {

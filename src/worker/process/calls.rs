@@ -12,18 +12,18 @@
 
 mod block;
 pub(crate) mod framed;
+mod names;
 
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
-use zhit_core::text::one_line;
 
 use self::block::{Block, TABLE_WORDS};
+use self::names::METHOD_WORDS;
+pub(crate) use self::names::name;
 use crate::os::MappedWords;
 
-const METHOD_WORDS: usize = 16;
 const RAISED_WORDS: usize = 8;
 
 /// The totals for calls over lent connections. The number of rows comes first, then each row's calls, microseconds and
@@ -126,13 +126,6 @@ impl Call {
             format!("{error} in {}", self.method)
         }
     }
-}
-
-/// Converts a name from a server into text that is safe to display.
-pub(crate) fn name(bytes: &[u8]) -> String {
-    let mut name = one_line(&String::from_utf8_lossy(bytes)).into_owned();
-    name.truncate(name.floor_char_boundary(METHOD_BYTES_MAX));
-    name
 }
 
 /// The calls of one process.
@@ -252,6 +245,8 @@ impl SlotCalls {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::limits::METHOD_BYTES_MAX;
+
     use super::*;
 
     fn filled(word: u64) -> Calls {

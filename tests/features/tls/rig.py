@@ -89,6 +89,7 @@ class Connection:
         session = earlier.session if earlier else None
         self.socket = self.context.wrap_socket(plain, session=session, do_handshake_on_connect=shakes_hands)
         self.session: ssl.SSLSession | None = None
+        self.key = ""
 
     def __enter__(self) -> Connection:  # noqa: PYI034
         return self
@@ -110,6 +111,7 @@ class Connection:
         reply = b""
         while (frame := self._receive())[0] not in (b"E", b"X", b""):
             reply += frame[1] if frame[0] == b"D" else b""
+            self.key = frame[1].decode() if frame[0] == b"K" else self.key
         self.session = self.socket.session
         return {b"E": reply + frame[1], b"X": frame[1][20:], b"": b"closed"}[frame[0]].decode()
 

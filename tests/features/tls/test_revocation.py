@@ -96,6 +96,7 @@ def test_an_unusable_file_fails_reload_ping_and_check_until_it_is_repaired(site,
         (revocation.replace("X509 CRL", "CERTIFICATE"), line + "this revocation list is labelled CERTIFICATE"),
         (revocation.replace("X509 CRL", "CRL"), line + "this revocation list is labelled CRL"),
         (revocation[:100], line + "this block has no END line"),
+        (create(site, "gone", f"{CA} -subj /CN=ca").revoke(web), line + "no CA in the file has signed this"),
         (None, "cannot read"),
     ):
         if part:
@@ -152,7 +153,7 @@ def test_a_revoked_certificate_loses_the_session_that_it_is_using(site, ca):
         assert listener.answer(ca.issue("other")) == "echo"
 
 
-@pytest.mark.parametrize("trusted", ["root", "root upper lower", "root lower upper", "upper lower"])
+@pytest.mark.parametrize("trusted", ["root", "root upper lower", "root lower upper", "upper lower", "root lower"])
 def test_a_revoked_ca_takes_everything_below_it_along(site, trusted):
     root = create(site, "root")
     upper, sibling = root.issue("upper", CA), root.issue("sibling", CA)
@@ -186,6 +187,27 @@ def test_a_list_is_ignored_only_if_it_is_provably_a_namesakes(site, ca, key, dig
     listener.append(old.revoke(web, digest=digest))
     listener.reload()
     assert answer in listener.answer(web)
+
+
+def test_a_list_applies_although_its_renewed_ca_encodes_its_name_differently(site, ca):
+    listener, web = Listener(site, ca), ca.issue("web")
+    site.write("printable.cnf", "[req]\nstring_mask=default\ndistinguished_name=req\n")
+    renewed = create(site, "ca", f"{CA} -config printable.cnf")
+    listener.append(renewed.revoke(web))
+    listener.reload()
+    assert REVOKED in listener.answer(web)
+
+
+def test_a_removed_guest_does_not_take_along_a_session_that_another_one_has_resumed(site, ca):
+    site.env["ZHIT_LAYOUT"] = str(site.write("layout.yaml", "cluster: demo\naccess: {one: {pools: [default]}, two: {pools: [default]}}"))
+    listener, one, two = Listener(site, ca), ca.issue("one"), ca.issue("two")
+    with Connection(listener, one) as first:
+        assert first.ask("ttl=1h") == "echo"
+    with Connection(listener, two) as second:
+        assert second.ask(f"hit={first.key}") == "echo"
+        site.write("layout.yaml", "cluster: demo\naccess: {two: {pools: [default]}}")
+        listener.reload()
+        assert second.ask() == "echo"
 
 
 def test_removing_a_ca_disconnects_nobody(site, ca):

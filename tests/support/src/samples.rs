@@ -590,7 +590,7 @@ fn life() -> Vec<Sample> {
         }),
         ..idle.clone()
     };
-    let close = |reason| {
+    let close = |reason, is_revocation| {
         Message::Close(Close {
             hit,
             attach,
@@ -599,7 +599,7 @@ fn life() -> Vec<Sample> {
             note: "root on alpha closed it".to_owned(),
             calls: Some(CALLS),
             expires_request: reason == CloseReason::Abandoned,
-            is_revocation: false,
+            is_revocation,
         })
     };
     vec![
@@ -634,9 +634,10 @@ fn life() -> Vec<Sample> {
         sample("WORKING.running", Message::Working(running)),
         sample("WORKING.stopped", Message::Working(stopped)),
         sample("WORKING.ending", Message::Working(ending)),
-        sample("CLOSE.done", close(CloseReason::Done)),
-        sample("CLOSE.abandoned", close(CloseReason::Abandoned)),
-        sample("CLOSE.detached", close(CloseReason::Detached)),
+        sample("CLOSE.done", close(CloseReason::Done, false)),
+        sample("CLOSE.abandoned", close(CloseReason::Abandoned, false)),
+        sample("CLOSE.revoked", close(CloseReason::Abandoned, true)),
+        sample("CLOSE.detached", close(CloseReason::Detached, false)),
     ]
 }
 

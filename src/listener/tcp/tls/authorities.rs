@@ -6,7 +6,7 @@ use std::path::Path;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{Cert, EndEntityCert, Error, KeyUsage, VerifiedPath, anchor_from_trusted_cert, spki_for_anchor};
 
-use super::files::{KEY_TYPES, explain_flaw, explain_no_certificate, provider};
+use super::files::{KEY_TYPES, explain_no_certificate, provider};
 use super::pem::{self, Block, CERTIFICATE, Flaw, REVOCATION_LIST};
 use super::revocation::{Issued, Revocations};
 use super::x509::{Certificate, RevocationList, serial_of};
@@ -72,15 +72,19 @@ impl Part {
 impl Authorities {
     /// Parses the `bytes` of the file at `path`.
     pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, String> {
-        let parts = pem::blocks(bytes).and_then(|blocks| blocks.iter().map(Part::of).collect::<Result<Vec<_>, _>>());
-        let (mut anchors, mut certificates, mut lists) = (Vec::new(), Vec::new(), Vec::new());
-        for part in parts.map_err(|flaw| explain_flaw(path, &flaw))? {
-            match part {
+        let unusable = |Flaw { line, text }| format!("cannot use {}, line {line}: {text}", path.display());
+        let (mut anchors, mut certificates, mut lists, mut list_blocks) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for block in pem::blocks(bytes).map_err(unusable)? {
+            match Part::of(&block).map_err(unusable)? {
                 Part::Authority(anchor, certificate) => {
                     anchors.push(anchor);
                     certificates.push(certificate);
                 }
-                Part::List(list) => lists.push(list),
+                Part::List(list) => {
+                    lists.push(list);
+                    list_blocks.push(block);
+                }
                 Part::Unrelated => {}
             }
         }
@@ -89,6 +93,12 @@ impl Authorities {
         }
         let algorithms = provider().signature_verification_algorithms.all;
         let revocations = Revocations { lists, algorithms };
+        let is_orphan = |list| revocations.is_orphan(list, &certificates);
+        if let Some(at) = revocations.lists.iter().position(is_orphan) {
+            let why = "no CA in the file has signed this revocation list, although one has its name; copy the list again, or remove it \
+                       if its CA is gone";
+            return Err(unusable(list_blocks[at].flaw(why)));
+        }
         Ok(Self {
             anchors,
             chains: revocations.chains_of(&certificates),
@@ -123,7 +133,7 @@ impl Authorities {
         // After a revoked path, webpki tries the others, and may report why one of those has failed.
         let has_revoked_path = Cell::new(false);
         let check = |path: &VerifiedPath<'_>| {
-            let is_revoked = self.revocations.include_any(&self.chain_of(path));
+            let is_revoked = self.revocations.include_any(&self.chain_of(path, others));
             has_revoked_path.update(|before| before || is_revoked);
             if is_revoked { Err(Error::CertRevoked) } else { Ok(()) }
         };
@@ -131,7 +141,7 @@ impl Authorities {
         match certificate.verify_for_usage(algorithms, &self.anchors, others, now, usage, None, Some(&check)) {
             Ok(path) => Ok(Verified {
                 names: certificate.valid_dns_names().map(str::to_owned).collect(),
-                chain: self.chain_of(&path),
+                chain: self.chain_of(&path, others),
             }),
             Err(_) if has_revoked_path.get() => Err(REVOKED.to_owned()),
             Err(error) => Err(explain(&error, certificate.issuer() == certificate.subject())),
@@ -139,7 +149,7 @@ impl Authorities {
     }
 
     /// The certificates on which a path depends, without a self-signed one.
-    fn chain_of<'p>(&self, path: &'p VerifiedPath<'p>) -> Vec<Issued> {
+    fn chain_of<'p>(&self, path: &'p VerifiedPath<'p>, others: &[CertificateDer<'_>]) -> Vec<Issued> {
         let own: &Cert<'_> = path.end_entity();
         let certificates = std::iter::once(own).chain(path.intermediate_certificates());
         let keys = path.intermediate_certificates().map(Cert::subject_public_key_info);
@@ -154,8 +164,24 @@ impl Authorities {
         // Two certificates of one CA make equal anchors.
         let mut anchors = self.anchors.iter().zip(&self.chains);
         let above = anchors.find(|(anchor, _)| std::ptr::addr_eq(*anchor, path.anchor()));
-        sent.chain(above.into_iter().flat_map(|(_, chain)| chain.clone()))
-            .collect()
+        let mut chain: Vec<_> = sent
+            .chain(above.into_iter().flat_map(|(_, chain)| chain.clone()))
+            .collect();
+        // Where the file lacks a CA above the anchor, the client may have sent it.
+        for other in others {
+            if let Some(top) = chain.last().filter(|top| top.issuer_key.is_none())
+                && let Some(next) = Certificate::parse(other)
+                && next.subject == top.issuer
+                && next.subject != next.issuer
+            {
+                chain.push(Issued {
+                    issuer: next.issuer,
+                    serial: next.serial,
+                    issuer_key: None,
+                });
+            }
+        }
+        chain
     }
 }
 

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use rustls::crypto::{CryptoProvider, ring};
 
-use super::pem::Flaw;
 use crate::os::read_limited;
 
 /// The maximum size of a PEM file, in MiB. A bundle of all public CAs is under 1 MiB.
@@ -24,10 +23,6 @@ pub(super) fn provider() -> CryptoProvider {
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     read_limited(path, PEM_MIB_MAX, "certificates or a key")
         .map_err(|error| format!("cannot read {}: {error}", path.display()))
-}
-
-pub(super) fn explain_flaw(path: &Path, Flaw { line, text }: &Flaw) -> String {
-    format!("cannot use {}, line {line}: {text}", path.display())
 }
 
 pub(super) fn explain_no_certificate(path: &Path) -> String {

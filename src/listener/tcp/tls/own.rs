@@ -12,8 +12,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use zhit_core::text::decode;
 
 use super::any_certificate::AnyCertificate;
-use super::files::{KEY_TYPES, explain_flaw, explain_no_certificate, provider, read};
-use super::pem::{self, Block, CERTIFICATE};
+use super::files::{KEY_TYPES, explain_no_certificate, provider, read};
 use crate::layout::TlsFiles;
 
 #[derive(Debug)]
@@ -106,23 +105,20 @@ fn trouble_with_time(certificate: &CertificateDer<'_>) -> Option<&'static str> {
     }
 }
 
-/// The text of a key file.
+/// The text of a file in PEM form.
 fn text_of(path: &Path) -> Result<String, String> {
     decode(read(path)?).map_err(|_| {
         let path = path.display();
-        format!("{path} is not a text file: convert it to PEM form, with openssl pkey -inform DER")
+        format!("{path} is not a text file: convert it to PEM form, with openssl x509 or openssl pkey, and -inform DER")
     })
 }
 
 /// Reads all certificates in a file, and fails if there are none.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = pem::blocks(&read(path)?).and_then(|blocks| {
-        let certificates = blocks.iter().filter(|block| block.label == CERTIFICATE);
-        certificates.map(Block::der).collect()
-    });
-    let all = all.map_err(|flaw| explain_flaw(path, &flaw))?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text_of(path)?.as_bytes()).collect();
+    let all = all.map_err(|error| format!("cannot read a certificate from {}: {error}", path.display()))?;
     if all.is_empty() {
         return Err(explain_no_certificate(path));
     }
-    Ok(all.into_iter().map(CertificateDer::from).collect())
+    Ok(all)
 }

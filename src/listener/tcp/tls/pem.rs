@@ -15,6 +15,9 @@ const DASHES: &str = "-----";
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 
+/// The start of a whole PEM file in base64, as in a secret of Kubernetes.
+const ENCODED_BEGIN: &str = "LS0tLS1CRUdJTi";
+
 /// A word of this many base64 characters is no prose. A full line of a block has 64.
 const DATA_LENGTH: usize = 60;
 
@@ -26,7 +29,7 @@ const DER_DATES: [(&[u8], usize); 2] = [(b"\x17\x0d", 12), (b"\x18\x0f", 14)];
 
 const CONVERT_DER: &str =
     "convert a revocation list with openssl crl -inform DER, or a certificate with openssl x509 -inform DER";
-const CONVERT_TEXT: &str = "save each part as UTF-8 before you join them, for example with iconv -f UTF-16 -t UTF-8";
+const CONVERT_TEXT: &str = "convert each part to UTF-8 with iconv before you join them";
 
 /// What makes a file unusable, and how to repair it.
 #[derive(Debug, PartialEq, Eq)]
@@ -146,7 +149,7 @@ fn check_comments(text: &str, first_line: usize) -> Result<(), Flaw> {
         let line = line.trim_start_matches(is_blank);
         // The DER of a certificate or list begins with these letters.
         let mut starts = line.match_indices("MI").map(|(at, _)| &line[at..]);
-        let has_marker = line.starts_with(END) || line.starts_with("-----BEG");
+        let has_marker = line.starts_with(END) || line.starts_with("-----BEG") || line.contains(ENCODED_BEGIN);
         !line.starts_with('#') && (has_marker || starts.any(starts_with_data))
     };
     match text.lines().position(is_remains) {
@@ -253,6 +256,7 @@ mod tests {
                 "encoding changes",
             ),
             (narrow(STANDARD.encode(der(2)).as_bytes()), "no complete block"),
+            (narrow(STANDARD.encode(&list).as_bytes()), "no complete block"),
             (narrow(b"-----BEG"), "no complete block"),
             (without(0), "no complete block"),
             (without(3), "no END line"),

@@ -1,7 +1,7 @@
 //! Decides which certificates the lists in `--tls-clients` revoke.
 //!
-//! The operator's file is trusted, so a list needs no valid signature, distribution point or date. It only ever keeps
-//! certificates out, and a CA needs none.
+//! The operator's file is trusted, so a list's algorithm, distribution point and dates don't matter. It only ever
+//! keeps certificates out, and a CA needs none.
 
 use super::x509::{Algorithms, Certificate, Key, RevocationList};
 
@@ -28,12 +28,22 @@ impl Revocations {
             .any(|one| self.lists.iter().any(|list| self.names(list, one)))
     }
 
+    /// The signature says more than the name: while a CA is being replaced, two of them often have the same name and
+    /// use the same serial numbers, and a renewed one may encode its name differently.
     fn names(&self, list: &RevocationList, certificate: &Issued) -> bool {
-        // While a CA is being replaced, two of them often have the same name and use the same serial numbers.
-        let is_by_namesake = |key| list.signed.is_by(key, self.algorithms) == Some(false);
-        list.issuer == certificate.issuer
-            && list.serials.contains(&certificate.serial)
-            && !certificate.issuer_key.as_ref().is_some_and(is_by_namesake)
+        let is_by_issuer = || list.signed.is_by(certificate.issuer_key.as_ref()?, self.algorithms);
+        list.serials.contains(&certificate.serial) && is_by_issuer().unwrap_or(list.issuer == certificate.issuer)
+    }
+
+    /// Whether a list bears the name of one of the file's CAs, but provably none of them has signed it. It would be
+    /// ignored as a namesake's, although it may be damaged.
+    pub(super) fn is_orphan(&self, list: &RevocationList, authorities: &[Certificate]) -> bool {
+        let mut named = authorities.iter().filter(|one| one.subject == list.issuer).peekable();
+        // A root's key may have a type or size with which no signature can be checked, not even its own.
+        let is_usable =
+            |one: &Certificate| one.issuer != one.subject || one.signed.is_by(&one.key, self.algorithms) != Some(false);
+        named.peek().is_some()
+            && named.all(|one| list.signed.is_by(&one.key, self.algorithms) == Some(false) && is_usable(one))
     }
 
     /// For each of the file's CAs: its certificate and those above it in the file, without a self-signed one. A CA

@@ -3,11 +3,11 @@
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::MethodWork;
 
-use super::{METHOD_WORDS, name};
+use super::names::{METHOD_WORDS, name};
 use crate::os::MappedWords;
 
-/// A slot's table for its latest `all`: the request's stamp, the number of rows, the row of the running call (from 1, or
-/// 0 for none), and when that call began.
+/// A slot's table for its latest `all`: the request's stamp, the number of rows, the row of the running call (from 1,
+/// or 0 for none), and when that call began.
 const STAMP: usize = 0;
 const USED: usize = 1;
 const RUNNING: usize = 2;
