@@ -35,6 +35,13 @@ pub(super) fn on_this_host(layout: &Layout, place: &PlaceInCluster, key: Option<
         {
             refusals.push(format!("the listener of pool {name} cannot start on {host}: {why}"));
         }
+        let server = pool.handler.server_settings();
+        if let Err(why) = server
+            .slots(pool.settings.worker.slots)
+            .and_then(|slots| server.check_separation(slots))
+        {
+            refusals.push(format!("the workers of pool {name} cannot start on {host}: {why}"));
+        }
         if let Some(allowed) = pool.settings.sandbox() {
             let checked = runtime.as_ref().map_err(ToString::to_string).and_then(|runtime| {
                 let own = OwnFiles {

@@ -112,9 +112,14 @@ impl Reloads {
         update.dir.is_named().unwrap_or(false) || update.dir.path() == self.worker.reloadable().dir.path()
     }
 
-    /// If the new handler cannot start but the old one can, returns the reason. The old handler then stays in use.
+    /// If this worker cannot use the new handler, returns the reason. The old handler then stays in use.
     fn obstacle(&self, update: &Update) -> Option<String> {
         let fixed = &self.worker.fixed;
+        if update.options.reloadable.handler.server_settings().max_hits == Some(1) && fixed.slots > fixed.processes() {
+            return Some(
+                "max_hits: 1 needs one slot in each process; restart the worker to change their number".to_owned(),
+            );
+        }
         let old = self.worker.reloadable();
         let cause = match (&old.handler, &update.options.reloadable.handler) {
             // The trial protects the old servers.

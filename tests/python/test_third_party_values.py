@@ -133,3 +133,12 @@ def test_a_message_with_a_forged_dtype_is_refused(dtype, text):
     pointers = b'{"value":{"$":"ndarray","v":0,"dtype":"|O","shape":[1]},"buffers":[8]}\nAAAAAAAA'
     with raises(ValueError, text):
         messages.unpack(pointers.replace(b"|O", dtype))
+
+
+class Settings(pydantic.BaseModel):
+    password: str = "swordfish"
+
+
+def test_str_without_pickle_does_not_show_a_models_fields():
+    with zhit.Pool(Settings, in_process=True, pickle=False).open() as settings:
+        assert f"{settings}" == str(settings) == "<Settings object>"

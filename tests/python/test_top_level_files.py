@@ -77,7 +77,7 @@ HARMLESS = [
     "with tempfile.TemporaryDirectory() as own: subprocess.run('mkdir a; echo 1 >a/b', shell=True, cwd=own, check=True)",
     "import rewrites",
     "import helper; helper.clean_in_background()",
-    "log = logging.handlers.RotatingFileHandler('out/rows', backupCount=1); shutil.copy('link', 'out/rows.1'); log.doRollover(); log.close()",
+    "log = logging.handlers.RotatingFileHandler('out/rows', 'a', 1, 1); shutil.copy('link', 'out/rows.1'); log.emit(logging.makeLogRecord({})); log.close()",
     "assert {os.open, os.unlink} <= os.supports_dir_fd",
 ]
 
@@ -131,6 +131,21 @@ def test_a_line_that_would_erase_data_is_refused(folder: Path, line: str) -> Non
 @pytest.mark.parametrize("line", HARMLESS)
 def test_other_lines_run(folder: Path, line: str) -> None:
     run(line)
+
+
+@pytest.mark.parametrize("line", ["os.remove('empty')", "open('new', 'w').close(); os.replace('new', 'empty')"])
+def test_an_empty_file_that_the_caller_is_about_to_write_stays(folder: Path, line: str) -> None:
+    with (folder / "empty").open("w") as results:
+        with pytest.raises(RuntimeError, match="it would erase the data in empty"):
+            run(line)
+        results.write("rows")
+    assert (folder / "empty").read_text() == "rows"
+
+
+def test_an_explicit_rollover_is_refused(folder: Path) -> None:
+    (folder / "out/rows.1").write_text("older rows")
+    with pytest.raises(RuntimeError, match="it would erase"):
+        run("logging.handlers.RotatingFileHandler('out/rows', backupCount=1, delay=True).doRollover()")
 
 
 def test_jobs_get_the_real_functions_back_and_may_erase(folder: Path) -> None:

@@ -128,7 +128,7 @@ class _Watch:
 
     def remove(self, function: Function, /, path: Any, **kwargs: Any) -> None:
         status = _status(path, kwargs.get("dir_fd"), follows=False)
-        self._check(status, path, kwargs.get("dir_fd"))
+        self._check_removal(status, path, kwargs.get("dir_fd"))
         function(path, **kwargs)
         self._forget(status)
 
@@ -136,7 +136,7 @@ class _Watch:
         source_folder, target_folder = kwargs.get("src_dir_fd"), kwargs.get("dst_dir_fd")
         source, target = _status(src, source_folder, follows=False), _status(dst, target_folder, follows=False)
         if source and not (target and os.path.samestat(source, target)):
-            self._check(target, dst, target_folder)
+            self._check_removal(target, dst, target_folder)
         is_own = source is not None and self._owns(source, src, source_folder)
         function(src, dst, **kwargs)
         self._forget(target)
@@ -188,6 +188,11 @@ class _Watch:
             status, parent = above, os.path.join(parent, os.pardir)
         return False
 
+    def _check_removal(self, status: os.stat_result | None, path: Any, folder: int | None) -> None:
+        """Even an empty file must stay if the caller has opened it for its results."""
+        is_awaited = status and stat.S_ISREG(status.st_mode) and not status.st_size and _has_writer(path, folder)
+        self._check(status, path, folder, -1 if is_awaited else 0)
+
     def _check(self, status: os.stat_result | None, path: Any, folder: int | None, kept_bytes: int = 0) -> None:
         """Raises if the script is about to erase data. Devices, pipes, symbolic links and files without a name contain none."""
         if not (status and stat.S_ISREG(status.st_mode) and status.st_size > kept_bytes and status.st_nlink):
@@ -211,13 +216,14 @@ class _Watch:
         return self._line_in(greenlets.main_frame()) if line == 0 and not threading.current_thread().daemon else line
 
     def _line_in(self, frame: FrameType | None) -> int | None:
-        """Returns the outermost line of the script, or 0. Returns None in an import, and in a log's rotation, which any record can cause."""
+        """Returns the outermost line of the script, or 0. Returns None in an import, and in a rotation that a log's record causes."""
         line = 0
         while frame:
             code = frame.f_code
             if code is self._code:
                 return frame.f_lineno
-            if code.co_filename.startswith("<frozen importlib") or code.co_name == "doRollover":
+            is_rotating = code.co_name == "doRollover" and frame.f_back is not None and frame.f_back.f_code.co_name == "emit"
+            if code.co_filename.startswith("<frozen importlib") or is_rotating:
                 return None
             if code.co_filename == self._code.co_filename:
                 line = frame.f_lineno
@@ -229,6 +235,22 @@ def _status(path: Any, folder: int | None = None, follows: bool = True) -> os.st
     with contextlib.suppress(OSError, TypeError, ValueError, OverflowError, NotImplementedError):  # The real function reports the error.
         return os.stat(path, dir_fd=folder, follow_symlinks=follows)
     return None
+
+
+def _has_writer(path: Any, folder: int | None) -> bool:
+    """Linux grants a lease for reading only if no process has the file open for writing."""
+    if sys.platform == "linux":
+        import fcntl
+        import posix
+        import signal
+
+        try:
+            with io.FileIO(posix.open(path, os.O_RDONLY | os.O_NONBLOCK, dir_fd=folder)) as file:
+                fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # If a writer comes now, the usual SIGIO would kill this process.
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+    return False
 
 
 def _followed(path: Any) -> Any:

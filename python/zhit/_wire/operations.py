@@ -52,6 +52,11 @@ OPERATIONS: dict[str, Operation] = {
 NAMES = frozenset((*OPERATIONS, *TEXT))
 
 
+def shows_fields(cls: type) -> bool:
+    """Whether the class inherits a `__str__` that prints all its attributes, which a caller without pickle may not read."""
+    return str(getattr(cls.__str__, "__module__", "")).partition(".")[0] == "pydantic"
+
+
 def defined_by(cls: type) -> list[str]:
     """Lists the class's special methods, including those set to None, for which Python must not use a fallback."""
     names = {name for base in cls.__mro__[:-1] for name in NAMES.intersection(base.__dict__)}

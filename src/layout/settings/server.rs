@@ -196,7 +196,7 @@ impl ServerSettings {
         if let (PoolSize::Fixed(processes), PoolSize::Fixed(slots)) = (processes, slots) {
             self.check_numbers(processes, slots)?;
         }
-        if self.kill_after.is_some() && self.processes != Some(slots) {
+        if self.kill_after.is_some() && !(self.dedicates_processes() && processes == slots) {
             let instead = if slots == PoolSize::Auto {
                 " instead of slots"
             } else {

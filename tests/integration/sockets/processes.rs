@@ -199,6 +199,28 @@ fn one_hit_per_process_holds_without_the_flag_processes() {
     site.stop();
 }
 
+#[test]
+fn check_and_reload_refuse_one_hit_per_process_beside_several_slots() {
+    let host = Host::new();
+    let file = host.room().join("layout.yaml");
+    let write = |slots: &str, keys: &str| {
+        let handler = format!("{{server: [{}], {keys}}}", server());
+        let text = format!("cluster: default\npools: {{default: {{{slots} handler: {handler}}}}}");
+        fs::write(&file, text).unwrap();
+    };
+    let layout = file.to_str().unwrap();
+    write("slots: 2,", "max_hits: 1");
+    host.zhit(&["check", layout]).run().code(3).says("write --processes 2");
+    write("slots: 2,", "");
+    let worker = host.zhit(&["worker", "--layout", layout]).start();
+    host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
+    write("", "processes: 2, max_hits: 1, kill_after: 1h");
+    let report = host.zhit(&["reload", "--no-strict"]).run().code(3).text();
+    assert!(report.contains("needs one slot in each process"), "{report}");
+    worker.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
 #[test(wide("CPU time"))]
 fn a_reload_replaces_all_processes_after_one_trial() {
     let mut site = site_with(3, &["--processes", "3"]);
