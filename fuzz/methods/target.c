@@ -37,7 +37,8 @@ ssize_t __wrap_send(int fd, const void *bytes, size_t length, int flags) {
 /* The other methods exit, wait, run as long as an argument says, or need a page with only one object. */
 static bool suits_any_call(const zhit_method *method) {
     void (*const others[])(zhit_call *) = {
-        crash, wait_with_progress, wait_with_piece, range, make_many, steps, pattern, pattern_and_fail, thing_vanish};
+        crash, wait_with_progress, wait_with_piece, range, make_many, steps, pattern, pattern_and_fail, thing_vanish,
+        echo_rights};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         if (method->run == others[i]) return false;
     }

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import enum
+import functools
 import json
+import math
 import sys
 import typing
 from collections.abc import Iterable
+from types import FunctionType
 
 import pytest
 from support import equal
@@ -92,6 +96,86 @@ def test_annotations_are_evaluated_only_on_request():
     assert not EVALUATED
     ask(accept=["types"])
     assert EVALUATED == [1]
+
+
+def listed(cls, *accept):
+    return json.loads(Session(cls).answer(json.dumps({"do": "list", "accept": ["types", *accept]}).encode() + b"\n"))
+
+
+def taking(hint, names):
+    """Returns a class whose method has this annotation, and these globals."""
+    method = FunctionType((lambda self, value: None).__code__, names)
+    method.__annotations__ = {"value": hint}
+    return type("Search", (), {"find": method})
+
+
+@pytest.mark.parametrize(("count", "form"), [(10, "dict[str, typing.Union[{}]]"), (40, "tuple[{}]")])
+def test_aliases_that_name_each_other_are_expanded_once(count, form):
+    evaluated, options = [], ", ".join(f"'A{number}'" for number in range(count))
+    names = {"typing": typing, "note": lambda hint: evaluated.append(hint) or hint}
+    names.update({f"A{number}": f"note({form.format(options)}) # {number}" for number in range(count)})
+    spelled = listed(taking("A0", names))["types"]["methods"][0]["parameters"][0]["type"]
+    assert (len(evaluated), len(spelled) <= 1000, "any" in spelled) == (count, True, True)
+
+
+@pytest.mark.parametrize(
+    ("wrap", "count", "limit"),
+    [(lambda hint: list[hint], 101, "DEPTH"), (lambda hint: list[hint], 600, "DEPTH"), (lambda hint: tuple[hint, hint], 50, "TYPE_LENGTH")],
+)
+def test_a_type_beyond_a_limit_is_an_error(wrap, count, limit):
+    hint = functools.reduce(lambda inner, _: wrap(inner), range(count), int)
+    message = listed(taking(hint, {}))["error"]["message"]
+    assert message.startswith("cannot list the types of Search.find: ")
+    assert f"({limit})" in message
+
+
+def test_the_deepest_type_and_a_long_chain_of_records_are_exact():
+    deepest = functools.reduce(lambda inner, _: list[inner], range(100), int)
+    chain = functools.reduce(lambda inner, number: typing.TypedDict(f"R{number}", {"next": inner}), range(400), deepest)
+    fields = [record["fields"][0]["type"] for record in listed(taking(chain, {}))["types"]["records"]]
+    equal(fields, ["int64" + "[]" * 100, *(f"R{number}" for number in range(399))])
+
+
+@dataclasses.dataclass
+class Login:
+    password: str = "secret"
+
+
+@dataclasses.dataclass
+class Price:
+    """Price(net) in cents."""
+
+    net: int
+
+
+class Size(enum.Enum):
+    """A size."""
+
+    BIG = 1
+
+
+class Documented(collections.UserList):
+    """A shop.
+
+    It sells:
+        tea
+    """
+
+    handles = (Shape, collections.Counter)
+    root = staticmethod(math.sqrt)
+    partial = staticmethod(functools.partial(print))
+
+    def sell(self, login: Login, price: Price, span: Span, size: Size, color: Color) -> None: ...
+
+    sell.__doc__ = "\ud800" + "long " * 5000
+
+
+def test_only_the_doc_strings_of_the_author_are_listed_and_only_on_request():
+    assert '"doc"' not in json.dumps(listed(Documented))
+    found = listed(Documented, "docs")["types"]
+    docs = {item["name"]: item["doc"] for key in ("methods", "classes", "records", "enums") for item in found[key] if "doc" in item}
+    equal(docs, {"sell": "?" + " ".join(["long"] * 5000), "Price": "Price(net) in cents.", "Size": "A size."})
+    equal(found["doc"], "A shop.\n\nIt sells:\n    tea")
 
 
 SHOP = """

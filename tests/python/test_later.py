@@ -114,6 +114,15 @@ def test_arguments_and_results_are_copied_at_their_call(pool):
 
 
 @EVERYWHERE
+def test_each_use_of_a_result_gets_the_value_that_the_call_returned(pool):
+    with pool.later() as shop:
+        first, carts = shop.fill(1), shop.carts()
+        shop.fill(2)
+        echo, totals = shop.echo(types.SimpleNamespace(memory=first, nothing=shop.echo(None))), shop.totals({"mine": carts})
+    assert (vars(zhit.result(echo)), zhit.result(totals)) == ({"memory": b"\1" * 100_000, "nothing": None}, [0])
+
+
+@EVERYWHERE
 def test_placeholders_travel_inside_pickles(pool):
     with pool.later() as shop:
         cart = shop.echo(shop).cart()
@@ -287,6 +296,14 @@ USES += [lambda x: x == 1, lambda x: 1 != x, lambda x: x < 1, lambda x: x + 1, l
 USES += [lambda x: x in [1], lambda x: f"{x:.2f}", lambda x: x.real > 0, lambda x: x.real.imag, lambda x: x.__await__()]
 
 
+@pytest.mark.parametrize("use", [str, "{}".format, lambda x: "%s" % x, lambda x: "%d" % x, lambda x: json.dumps([x], default=str)])  # noqa: UP031
+def test_a_block_that_converts_a_placeholder_sends_nothing(remote, events, use):
+    with pytest.raises(TypeError), remote.later() as shop:
+        echo = shop.echo(1)
+        shop.echo(use(echo))
+    assert (fate(echo), events()) == ("did not run", [])
+
+
 def test_a_placeholder_is_not_a_value(remote):
     def check(placeholders):
         for placeholder in placeholders:
@@ -408,12 +425,13 @@ import zhit
 class Tea: pass
 class Shop:
     def knows(self, item): return type(item) is Tea
+    def echo(self, item): return item
 {guard}
     with zhit.Pool(Shop, wait=60).later() as shop:
-        knows = shop.knows(Tea())
-    print(zhit.result(knows))
+        knows, again = shop.knows(Tea()), shop.knows(shop.echo(Tea()))
+    print(zhit.result(knows), zhit.result(again))
 """
-    assert shared_here.run(sys.executable, shared_here.write("script.py", code)) == "True\n"
+    assert shared_here.run(sys.executable, shared_here.write("script.py", code)) == "True True\n"
 
 
 @pytest.mark.needs("c++")

@@ -63,6 +63,17 @@ class Lib:
 """
 
 
+ORDERS = """
+class Orders:
+    def __enter__(self): self.steps = []
+    def new(self): return self.steps.append("new") or 7
+    def add(self, order): self.steps.append("add")
+    def __exit__(self, kind, *_):
+        with open("ledger", "w") as file:
+            file.write(" ".join([*self.steps, "rollback" if kind else "commit"]))
+"""
+
+
 # These functions are in pickles only if numpy or cloudpickle is installed.
 NAMES = """
 import pickle, zhit
@@ -143,6 +154,16 @@ def test_an_old_server_runs_later(site, previous, uses_pickle):
     with zhit.Pool("adder:Adder", address=site.listener("--wait", "60s"), pickle=uses_pickle).later() as adder:
         total = adder.add(20, 22)
     equal(zhit.result(total), 42)
+
+
+@pytest.mark.parametrize("uses_pickle", [False, True])
+def test_an_old_server_refuses_a_plain_result_as_an_argument_and_rolls_back(site, previous, uses_pickle):
+    site.write("orders.py", ORDERS)
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "orders:Orders", env=using(previous))
+    pool = zhit.Pool("orders:Orders", address=site.listener("--wait", "60s"), pickle=uses_pickle)
+    with pytest.raises(TypeError, match="cannot pass to add the result of new: it is not one handle"), pool.later() as orders:
+        orders.add(orders.new())
+    equal((site.folder / "ledger").read_text(), "new rollback")
 
 
 def test_logging_a_proxy_of_an_old_server_warns_and_the_hit_goes_on(site, previous, capfd):

@@ -53,7 +53,7 @@ def test_the_final_reply_follows_the_close_and_the_destructors(address, events):
     [
         ({"method": "put", "of": 0}, "TypeError", "cannot call put on the result of open"),
         ({"method": "put", "of": 2}, "TypeError", "cannot call put on the result of carts"),
-        ({"method": "echo", "args": [{"$": "result", "v": 2}]}, "TypeError", "cannot pass to echo the result of carts"),
+        ({"method": "echo", "args": [{"$": "result", "v": 0}]}, "TypeError", "cannot pass to echo the result of open"),
         *[({"method": "put", "of": index}, "ValueError", "no such earlier call") for index in (3, -1, True, "1", None)],
         ({"method": "echo", "args": [{"$": "result"}]}, "ValueError", "no such earlier call"),
         ({"method": "put", "of": 1, "object": 1}, "ValueError", "only one of them"),

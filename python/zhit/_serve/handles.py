@@ -21,7 +21,7 @@ _SALT = os.urandom(16)
 class Handles:
     """One Hit's handles, indexed by number."""
 
-    __slots__ = ("_cls", "_descriptions", "_is_kept", "_objects", "instance", "is_trusted", "last", "names")
+    __slots__ = ("_cls", "_descriptions", "_is_kept", "_objects", "instance", "is_in_block", "is_trusted", "last", "names")
 
     def __init__(self, cls: type) -> None:
         self._cls = cls
@@ -30,6 +30,7 @@ class Handles:
         self._descriptions: dict[type, list[str]] = {}  # The special methods of each class.
         self.last = INSTANCE  # The highest number assigned so far.
         self.instance: Any = None  # Stored only here: a second reference in the session would slow the cycle search after every Hit.
+        self.is_in_block = False  # Whether the request `all` runs, whose caller cannot drop a handle.
         self.is_trusted = False  # Whether the caller uses pickle.
         self.names: Sequence[str] = ()  # Extra class names that the caller added to `handles`.
 
@@ -70,6 +71,8 @@ class Handles:
         if not self.keeps(value):
             return None
         if len(self._objects) >= HANDLES:
+            if self.is_in_block:
+                raise LimitError(f"cannot keep more than {HANDLES} handles (HANDLES): later keeps them until its end; split the block")
             # Keep the words "for a page (HANDLES)": the .NET client looks for them to add its own advice.
             raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after use")
         self.last += 1

@@ -8,8 +8,10 @@ from typing import Any
 
 from zhit._serve.handles import Handles
 from zhit._serve.naming import Namer
+from zhit._wire import pickles, values
 from zhit._wire.keys import Fields, Request
-from zhit._wire.messages import JOIN_BYTES, Buffers, Packed, collect, joined, read
+from zhit._wire.markers import Decoder, Result
+from zhit._wire.messages import JOIN_BYTES, Buffers, Packed, collect, decode_with, joined, read
 from zhit.client import Lost
 from zhit.server import _exit_if_child, cancelled, thread
 
@@ -19,13 +21,16 @@ Run = Callable[[Request, Buffers], tuple[object, Packed]]  # Runs one call, and 
 class Calls:
     """One request's calls. Their replies go out together, because a caller can use none of them before the final message."""
 
-    __slots__ = ("_error_reply", "_failure", "_handles", "_namer", "_pieces", "_ran", "_results")
+    __slots__ = ("_copier", "_error_reply", "_failure", "_handles", "_has_opened", "_namer", "_pieces", "_ran", "_results")
 
     def __init__(self, handles: Handles, namer: Namer, error_reply: Callable[[BaseException], Packed]) -> None:
         self._handles, self._namer, self._error_reply = handles, namer, error_reply
         self._results: list[tuple[str, int | None]] = []  # Each call's method, and the number of its result if that is one handle.
         self._pieces, self._ran = io.BytesIO(), 0
         self._failure: BaseException | None = None
+        self._copier: _Copier | None = None
+        self._has_opened = False
+        handles.is_in_block = True
 
     def run(self, messages: list[io.BytesIO], run: Run) -> None:
         """Stops at the first error or cancellation. Empties `messages`, so that each is freed after its call."""
@@ -77,13 +82,15 @@ class Calls:
         if call.get("last"):
             raise ValueError("cannot use last in the request all: that request closes the instance itself; leave the key out")
         method = f"{call.get('method', action)!s:.100}"
+        if action == "open":
+            self._has_opened = True
         if "of" in call:
             if "object" in call or action == "open":
                 raise ValueError(f"cannot use of in {method}: it replaces the key object of a call; send only one of them")
             call["object"] = self._handle_of(call.pop("of"), f"call {method} on")
         if buffers is not None:
             for marker in _result_markers(call):
-                marker.update({"$": "handle", "v": self._handle_of(marker.get("v"), f"pass to {method}")})
+                self._fill_in(marker, f"pass to {method}")
         handles, before = self._handles, self._handles.last
         value, reply = run(call, buffers)
         created = [handles.find(number) for number in range(before + 1, handles.last + 1)]
@@ -94,15 +101,79 @@ class Calls:
             self._namer.returned()
         return reply
 
-    def _handle_of(self, index: object, use: str) -> int:
+    def _fill_in(self, marker: Fields, use: str) -> None:
+        method, number = self._earlier(marker.get("v"), use)
+        if number is not None:
+            marker.update({"$": "handle", "v": number})
+        elif marker["v"] == 0 and self._has_opened:
+            raise TypeError(f"cannot {use} the result of open: it has none; methods have the instance as self")
+        else:
+            self._copier = self._copier or _Copier(self._pieces, self._handles)
+            marker["v"] = Result(self._copier.copy(marker["v"], self._ran, f"{use} the result of {method}"))
+
+    def _earlier(self, index: object, use: str) -> tuple[str, int | None]:
         if type(index) is not int or not 0 <= index < len(self._results):
             raise ValueError(f"cannot {use} the result of call {index!r:.50}: there is no such earlier call; count from 0, including open")
-        method, number = self._results[index]
+        return self._results[index]
+
+    def _handle_of(self, index: object, use: str) -> int:
+        method, number = self._earlier(index, use)
         if number is None:
             raise TypeError(
                 f"cannot {use} the result of {method}: it is not one handle; read it after the block, or add its type to `handles`"
             )
         return number
+
+
+class _Copier:
+    """Copies an earlier result by decoding its reply, which is still waiting to be sent.
+
+    The copies count towards the limits as if the caller had sent them. Otherwise, a short request could exhaust memory."""
+
+    def __init__(self, pieces: io.BytesIO, handles: Handles) -> None:
+        self._pieces, self._handles = pieces, handles
+        self._starts = [0]  # Where each piece begins, as far as any was needed.
+        self._bytes = 0  # Copied for the whole request.
+        self._user = self._line_bytes = self._buffers = 0  # The latest call that used a result, and what was copied for it.
+
+    def copy(self, index: int, user: int, use: str) -> object:
+        if user != self._user:
+            self._user, self._line_bytes, self._buffers = user, 0, 0
+        message = self._reply(index)
+        self._spend(use, len(message), message.index(b"\n"), 0)
+        reply, buffers = _read(message)
+        del message
+        if buffers is not None:
+            self._spend(use, 0, 0, len(buffers))
+            decoder = Decoder(buffers, self._handles.resolve, pickles.load if self._handles.is_trusted else None)
+            decode_with(decoder, reply, buffers, takes_tables=True)
+            self._spend(use, decoder.table_text, decoder.table_text, 0)
+        return reply["value"]
+
+    def _reply(self, index: int) -> bytes:
+        pieces = self._pieces
+        try:
+            while True:
+                known = min(index, len(self._starts) - 1)
+                pieces.seek(self._starts[known])
+                size = int(pieces.readline().removeprefix(b'{"piece":')[:-2])
+                if known == index:
+                    return pieces.read(size)
+                self._starts.append(pieces.tell() + size)
+        finally:
+            pieces.seek(0, io.SEEK_END)
+
+    def _spend(self, use: str, size: int, line_bytes: int, buffers: int) -> None:
+        self._bytes, self._line_bytes, self._buffers = self._bytes + size, self._line_bytes + line_bytes, self._buffers + buffers
+        if self._line_bytes > values.LINE_BYTES:
+            excess = f"one call would get more than {values.LINE_BYTES} bytes of JSON (LINE_BYTES)"
+        elif self._buffers > values.BUFFERS:
+            excess = f"one call would get more than {values.BUFFERS} buffers (BUFFERS)"
+        elif self._bytes > values.MESSAGE_BYTES:
+            excess = f"the block would copy more than {values.MESSAGE_BYTES} bytes (MESSAGE_BYTES)"
+        else:
+            return
+        raise values.LimitError(f"cannot {use}: {excess}; keep the value in the server, and pass its handle")
 
 
 def is_abandoned() -> bool:
@@ -116,7 +187,7 @@ def counted(final: Packed, ran: int) -> bytes:
     return b'%b,"ran":%d}\n%b' % (line[:-1], ran, buffers)
 
 
-def _read(message: bytes) -> tuple[Request, Buffers]:
+def _read(message: bytes) -> tuple[Any, Buffers]:
     return read(message if len(message) <= JOIN_BYTES else collect([message]))  # `collect` copies a large buffer only once.
 
 

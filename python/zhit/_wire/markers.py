@@ -8,7 +8,7 @@ import io
 import pathlib  # Imported eagerly: a late import could fail at exit, or after a server has dropped its privileges.
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from zhit._wire import arrays, columns, tables
 from zhit._wire.classes import find_received_class
@@ -25,17 +25,23 @@ class CannotReceive(TypeError):
     """The marker is valid, but its class isn't available in this process."""
 
 
+class Result(NamedTuple):
+    """The content of a `result` marker, once the server has copied that result."""
+
+    value: object
+
+
 class Decoder:
     """Rebuilds the values of one message. Without `load`, it refuses pickles. With `plain_arrays`, it prefers `array.array` to numpy."""
 
-    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "_table_text", "_takes_columns", "problem", "takes_tables")
+    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "_takes_columns", "problem", "table_text", "takes_tables")
 
     def __init__(
         self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None, plain_arrays: bool = False, takes_columns: bool = False
     ) -> None:
         self._buffers, self._resolve, self._load = dict(enumerate(buffers)), resolve, load
         self._plain_arrays, self._takes_columns = plain_arrays, takes_columns
-        self.takes_tables, self._table_text = False, 0
+        self.takes_tables, self.table_text = False, 0
         self.problem: Exception | None = None  # The error from the first marker that failed. Failed markers decode to None.
 
     def decode(self, part: Any) -> Any:
@@ -87,15 +93,18 @@ class Decoder:
         if name == "table" and self.takes_tables:
             return tables.Table(marker["rows"], self._take, self.decode, self._spend).read(marker["first"], content)
         if name in ("enum", "dataclass", "namedtuple"):
-            return self._instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
+            instance = self._instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
+            if "members" in marker and isinstance(instance, enum.Flag):
+                _match_members(type(instance), _expect(marker["members"], list))
+            return instance
         if name in TIMES:
             return _with_zone(TIMES[name].fromisoformat(content), marker)
         return _simple(name, content, marker)
 
     def _spend(self, text: int, weight: int) -> None:
         """Limits a message's tables to what its line could have held as plain lists."""
-        self._table_text += text
-        check_line("read", self._table_text)
+        self.table_text += text
+        check_line("read", self.table_text)
 
     def _take(self, index: object) -> io.BytesIO:
         """Hands out each buffer only once. Otherwise, a short message could exhaust memory with copies."""
@@ -196,6 +205,8 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
     if name == "stream":
         raise ValueError("a call may have one stream, with v = 0, as an argument of its own; send other data as bytes")
     if name == "result":
+        if type(content) is Result:
+            return content.value
         raise ValueError("only a call inside the request all may refer to a result; send the marker handle")
     raise ValueError("it is unknown; send data with the key $ as the marker dict")
 
@@ -217,6 +228,16 @@ def _numpy_array(buffer: io.BytesIO, description: object, shape: list[int]) -> A
         return arrays.rebuild(buffer.getbuffer(), description, shape)
     except ImportError:
         raise CannotReceive("cannot receive a numpy array: numpy is not installed; install it, or send array.tolist()") from None
+
+
+def _match_members(cls: type[enum.Flag], members: list[Any]) -> None:
+    """Flags travel as a number, which means other members to a sender that numbers them differently."""
+    for name, number in zip(members[::2], _numbers(members[1::2], int)):
+        own = cls.__members__.get(_expect(name, str))
+        has_grown = own is not None and number & (number - 1) and not number & ~own.value  # Such as ALL, after a flag was appended.
+        if own is None or (own.value != number and not has_grown):
+            here = "does not exist" if own is None else f"is {own.value}"
+            raise ValueError(f"{cls.__name__}.{name:.60} is {number} for the sender, but {here} here; update the caller's interface")
 
 
 def _match_fields(class_name: str, content: object, required: set[str], known: set[str]) -> None:

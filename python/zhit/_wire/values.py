@@ -87,12 +87,13 @@ def _kind_of_plain_numbers(items: Any) -> type | None:
 class Encoder:
     """Converts the values of one message, and collects their buffers without copying them. It raises as soon as a limit is exceeded."""
 
-    __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "is_request", "refer")
+    __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "is_request", "names_flags", "refer")
 
-    def __init__(self, refer: Refer | None = None) -> None:
+    def __init__(self, refer: Refer | None = None, names_flags: bool = False) -> None:
         self.buffers: list[bytes | memoryview] = []
         self.refer = refer
         self.is_request = False
+        self.names_flags = names_flags  # Whether the caller accepts `members`.
         self._line_bytes = self._buffer_bytes = 0  # `_line_bytes` is a lower bound.
         # Maps a value's id to (value, JSON, size of that JSON, `room`). The entry is None while the value is being converted.
         self._known: dict[int, tuple[object, Any, int, int] | None] = {}
@@ -227,11 +228,11 @@ class Encoder:
         return None
 
     def _enum(self, member: enum.Enum) -> Marker:
-        """Only C servers need the numbers. Replies omit them, because a replay compares replies with those recorded by older releases."""
+        """Replies have numbers only on request, because a replay compares them with those recorded by older releases."""
         marker: Marker = {"$": "enum", "v": _member(member), "class": self._text(_findable_name(type(member)))}
         if self.is_request and isinstance(member, int):
             marker["number"] = self.encode(int(member))
-        if self.is_request and isinstance(member, enum.Flag) and not is_listed(member):
+        if (self.names_flags or (self.is_request and not is_listed(member))) and isinstance(member, enum.Flag):
             marker["members"] = [self.encode(part) for name, bits in _parts(member) for part in (name, bits)]
         return marker
 

@@ -6,13 +6,16 @@ template <class T> struct type_builder {
     std::vector<detail::binding> &bindings;
 
     /** Like server::function, for a member function, or a function whose first parameter is the object. */
-    template <class F, class... Options> type_builder method(const std::string &text, F function, Options...) {
-        return add(detail::bind<T, Options...>(own(text), detail::passed_shape<T, F>(), std::move(function)));
+    template <class F, class... Options> type_builder method(const std::string &text, F function, Options... options) {
+        return add(detail::bind<T, Options...>(own(text), detail::passed_shape<T, F>(), std::move(function)),
+                   options...);
     }
 
     /** Pages have no objects for classes, so this is a function of the server. */
-    template <class F, class... Options> type_builder static_method(const std::string &text, F function, Options...) {
-        return add(detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(function)));
+    template <class F, class... Options>
+    type_builder static_method(const std::string &text, F function, Options... options) {
+        return add(detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(function)),
+                   options...);
     }
 
     /** A function of the server that calls the constructor with these parameters. */
@@ -40,13 +43,14 @@ template <class T> struct type_builder {
      * object or points to one, the page borrows that. It gets a copy of other fields.
      */
     template <class M, class Base, class... Options>
-    type_builder field(const std::string &name, M Base::*member, Options...) {
+    type_builder field(const std::string &name, M Base::*member, Options... options) {
         static_assert(!std::is_function_v<M>, "zhit: this member is a function; bind it with method");
-        static_assert((detail::is_any<Options, read_only_t, destroys_children_t, as_bytes_t, lossy_t> && ...),
-                      "zhit: the options of a field are zhit::read_only, destroys_children, as_bytes and lossy");
-        add(detail::bind_getter<T, Options...>(own(name + "()"), member));
+        static_assert(
+            (detail::is_any<Options, read_only_t, destroys_children_t, as_bytes_t, lossy_t, const char *> && ...),
+            "zhit: the options of a field are zhit::read_only, destroys_children, as_bytes and lossy");
+        add(detail::bind_getter<T, Options...>(own(name + "()"), member), options...);
         if constexpr (!std::is_const_v<M> && !detail::is_any<read_only_t, Options...>) {
-            add(detail::bind_setter<T, Options...>(own("set_" + name + "(value)"), member));
+            add(detail::bind_setter<T, Options...>(own("set_" + name + "(value)"), member), options...);
         }
         return *this;
     }
@@ -55,13 +59,13 @@ template <class T> struct type_builder {
      * A method whose items the page reads in a loop. Name a method that returns a range, or two that return its ends,
      * and then the options for the items.
      */
-    template <class F, class... Rest, std::enable_if_t<!std::is_base_of_v<detail::option, F>, int> = 0>
+    template <class F, class... Rest, std::enable_if_t<!detail::is_option<F>, int> = 0>
     type_builder generator(const std::string &text, F function, Rest... rest) {
-        return add(detail::bind_generator<T>(own(text), detail::passed_shape<T, F>(), function, rest...));
+        return add(detail::bind_generator<T>(own(text), detail::passed_shape<T, F>(), function, rest...), rest...);
     }
 
     /** The same, if the object itself is the range. */
-    template <class... Options, std::enable_if_t<(std::is_base_of_v<detail::option, Options> && ...), int> = 0>
+    template <class... Options, std::enable_if_t<(detail::is_option<Options> && ...), int> = 0>
     type_builder generator(const std::string &text, Options... options) {
         using Range =
             std::conditional_t<detail::has_const_begin<T> && !detail::is_any<borrowed_t, Options...>, const T, T>;
@@ -80,8 +84,8 @@ template <class T> struct type_builder {
     static std::string own(const std::string &text) {
         return detail::registered<T>().name + "." + text;
     }
-    type_builder add(detail::binding &&bound) {
-        bindings.push_back(std::move(bound));
+    template <class... Options> type_builder add(detail::binding &&bound, const Options &...options) {
+        bindings.push_back(detail::documented(std::move(bound), options...));
         return *this;
     }
 };

@@ -26,6 +26,9 @@ static inline int zhitm_do_step_(zhit_call *call) {
     } else if (call->step_index > 0 || !zhitm_is_action_(call, "open")) {
         zhitm_invalid_request_(call, "`all` takes only calls, and `open` as its first buffer");
     } else if (zhitm_read_end_(call)) {
+        if (call->kept) {
+            call->kept[0].is_void = 1;
+        }
         zhitm_do_open_(call);
     }
     return 1;
@@ -50,6 +53,8 @@ static inline int zhitm_run_step_(zhit_call *all, zhitm_step_ *steps, long proce
     call.page = all->page;
     call.hit = all->hit;
     call.steps = steps;
+    call.kept = all->kept;
+    call.copy_room = all->copy_room;
     call.step_index = all->step_index++;
     call.ahead = all->buffers[call.step_index];
     if (!zhitm_do_step_(&call)) {
@@ -61,21 +66,26 @@ static inline int zhitm_run_step_(zhit_call *all, zhitm_step_ *steps, long proce
     zhitm_end_call_(&call);
     zhit_end_step_(call.hit);
     zhitm_note_step_(&call);
+    all->copy_room = call.copy_room;
     zhitm_clear_call_(call.page);
     return !call.error_module && zhit_may_write_(call.hit);
 }
 
 static inline void zhitm_run_all_(zhit_call *all) {
     zhitm_step_ *steps = (zhitm_step_ *)zhitm_new_(all, all->buffer_count, sizeof *steps);
+    int has_returned = steps && zhitm_plan_uses_(all);
     zhitm_arena_ request = zhitm_take_arena_(&all->page->arena); /* each call clears the page's arena, or keeps it */
     long process = zhit_process_();
-    int has_returned = steps != NULL;
     while (has_returned && all->step_index < all->buffer_count) {
         has_returned = zhitm_run_step_(all, steps, process);
     }
     if (has_returned) {
         zhitm_is_abandoned_(all->hit);
     }
+    for (size_t i = 0; all->kept && i < all->step_index; i++) {
+        free(all->kept[i].reply);
+    }
+    all->kept = NULL;
     zhitm_free_arena_(&request);
 }
 

@@ -32,6 +32,10 @@ static inline int zhitm_is_value_of_(const zhit_enumeration *enumeration, int64_
     return enumeration->is_flags ? (value & ~bits) == 0 : zhitm_member_with_(enumeration, value) != NULL;
 }
 
+static inline int zhitm_is_combination_(int64_t bits) {
+    return ((uint64_t)bits & ((uint64_t)bits - 1)) != 0;
+}
+
 static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
     char names[ZHIT_ERROR_MAX] = "";
@@ -43,7 +47,10 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
-/** Combined flags arrive as a number, so check that the caller and the server agree on the bits of those members. */
+/**
+ * Combined flags arrive as a number, so check that the caller and the server agree on the bits of those members. A
+ * caller that accepts `members` took its names from the server, so each must match. Others may have their own names.
+ */
 static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *members) {
     const zhit_member *different = NULL;
     int64_t own_sum = 0;
@@ -54,8 +61,20 @@ static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *memb
         zhitm_read_name_(key, name);
         zhitm_inspect_(json, &theirs);
         const zhit_member *own = zhitm_member_named_(place->parameter->enumeration, name);
+        if (!own && place->call->accepts_members) {
+            return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_,
+                                    " has the member %s, which the server lacks; update the caller's interface", name);
+        }
         if (own) {
             int64_t bits = zhitm_number_of_(place->call, &theirs).integer;
+            if (place->call->accepts_members && zhitm_is_combination_(bits) && (bits & ~own->value) == 0) {
+                continue; /* such as ALL, which grows when a flag is appended */
+            }
+            if (bits != own->value && place->call->accepts_members) {
+                return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_,
+                                        " has %s as %lld, which is %lld in the server; update the caller's interface",
+                                        own->name, (long long)bits, (long long)own->value);
+            }
             different = bits == own->value ? different : own;
             own_sum |= own->value;
             their_sum |= bits;
@@ -108,6 +127,28 @@ static inline int zhitm_convert_enum_(const zhitm_place_ *place, const zhitm_val
     return 1;
 }
 
+/** Names the members that are set, so that a caller with other numbers can notice. Single bits come first. */
+static inline void zhitm_return_flags_(zhit_call *call, const zhit_enumeration *enumeration, int64_t value) {
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    const char *before = "\"";
+    zhitm_add_plain_(line, "{\"$\":\"enum\",\"v\":");
+    zhitm_add_integer_(line, value);
+    zhitm_add_plain_(line, ",\"members\":[");
+    int64_t unnamed = value;
+    for (int takes_combinations = 0; takes_combinations < 2; takes_combinations++) {
+        for (const zhit_member *member = enumeration->members; member->name; member++) {
+            if ((member->value & unnamed) != 0 && (member->value & ~value) == 0 &&
+                (takes_combinations || !zhitm_is_combination_(member->value))) {
+                zhitm_add_between_(line, before, member->name, "\",");
+                zhitm_add_integer_(line, member->value);
+                before = ",\"";
+                unnamed &= ~member->value;
+            }
+        }
+    }
+    zhitm_add_plain_(line, "]}");
+}
+
 static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value) {
     const zhit_enumeration *enumeration = zhitm_find_enum_(call->page->service->user.enums, type);
     if (!enumeration) {
@@ -116,6 +157,8 @@ static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t v
     const zhit_member *member = enumeration->is_flags ? NULL : zhitm_member_with_(enumeration, value);
     if (member) {
         zhit_return_text(call, member->name);
+    } else if (enumeration->is_flags && call->accepts_members) {
+        zhitm_return_flags_(call, enumeration, value);
     } else {
         zhit_return_int64(call, value);
     }

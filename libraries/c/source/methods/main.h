@@ -87,6 +87,8 @@ extern "C++" {
 
 #include "values.h"
 
+#include "earlier.h"
+
 #include "places.h"
 
 #include "cells.h"

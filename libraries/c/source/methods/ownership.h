@@ -108,6 +108,11 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     if (call->is_last || call->page->is_broadcast) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
                     "a job or broadcast cannot return a handle; call it in a Hit. The method has run");
+    } else if (all->held > ZHIT_HANDLES_MAX && call->steps) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "a Hit holds at most %d handles (ZHIT_HANDLES_MAX), and later keeps them until its end; split the "
+                    "block. The method has run",
+                    ZHIT_HANDLES_MAX);
     } else if (all->held > ZHIT_HANDLES_MAX) {
         /* Keep the words " handles; release some": the .NET client looks for them to add its own advice. */
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,

@@ -80,7 +80,7 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     }
     zhitm_read_name_(call->request[ZHITM_KEY_METHOD_], name);
     const char *of = call->request[ZHITM_KEY_OF_];
-    if (of && !(call->request[ZHITM_KEY_OBJECT_] = zhitm_find_result_(call, name, of))) {
+    if (of && !(call->request[ZHITM_KEY_OBJECT_] = zhitm_find_target_(call, name, of))) {
         return 0;
     }
     const char *object = call->request[ZHITM_KEY_OBJECT_];
@@ -109,7 +109,11 @@ static inline void zhitm_do_call_(zhit_call *call) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the Hit has closed its instance");
         return;
     }
-    if (!zhitm_choose_method_(call, &self) || !zhitm_take_arguments_(call, self)) {
+    zhitm_read_accept_(call);
+    if (zhitm_is_needed_later_(call)) { /* arguments cannot have these forms */
+        call->accepts_columns = call->accepts_compact = 0;
+    }
+    if (!zhitm_choose_method_(call, &self) || !zhitm_insert_results_(call) || !zhitm_take_arguments_(call, self)) {
         return;
     }
     if (!call->has_stream_marker) {
@@ -118,7 +122,6 @@ static inline void zhitm_do_call_(zhit_call *call) {
         }
         call->ahead = call->stream_bytes;
     }
-    zhitm_read_accept_(call);
     zhitm_run_guarded_(call);
 }
 

@@ -103,6 +103,9 @@ static inline void zhitm_end_pieces_(zhit_call *call) {
 
 static inline void zhitm_write_results_(zhit_call *call) {
     size_t start = strlen(ZHITM_VALUE_START_) - (call->is_list ? 0 : 1);
+    if (zhitm_is_needed_later_(call)) {
+        zhitm_keep_reply_(call);
+    }
     zhitm_begin_reply_(call, start + call->page->results.length + call->part_bytes);
     zhitm_write_(call, ZHITM_VALUE_START_, start);
     zhitm_write_(call, call->page->results.bytes, call->page->results.length);

@@ -87,6 +87,35 @@ static inline int zhitm_check_defaults_(zhitm_service_ *service, const zhitm_tab
     return 1;
 }
 
+static inline int zhitm_is_documentable_(const zhitm_service_ *service, const char *name) {
+    const zhitm_table_ *tables[] = {&service->methods, &service->broadcasts};
+    size_t length = strcspn(name, "(");
+    if (!name[length]) {
+        return !*name || zhitm_find_type_(service->user.types, name) || zhitm_find_enum_(service->user.enums, name) ||
+               zhitm_find_method_(&service->records, NULL, name);
+    }
+    for (size_t i = 0; i < 2; i++) {
+        for (size_t row = 0; row < tables[i]->count; row++) {
+            zhitm_doc_name_ own;
+            zhitm_name_doc_(own, tables[i]->signatures[row].owner, tables[i]->signatures[row].name, 1);
+            if (strcmp(own, name) == 0) {
+                return 1;
+            }
+        }
+    }
+    return 0;
+}
+
+static inline int zhitm_check_docs_(const zhitm_service_ *service) {
+    const zhit_doc *row = service->user.docs;
+    while (row && row->name && zhitm_is_documentable_(service, row->name)) {
+        row++;
+    }
+    return !row || !row->name ||
+           zhitm_refuse_row_(row->name, "the table `docs` names something unknown; ",
+                             "write a name such as \"add()\", \"Type.add()\" or \"Type\"");
+}
+
 /** On failure, it prints the reason and returns 0. Free the arena in either case. */
 static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_methods *server) {
     const zhit_methods *user = &service->user;
@@ -109,7 +138,7 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
            zhitm_parse_table_(&parser, &service->methods, user->methods) &&
            zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
            zhitm_check_broadcasts_(&service->broadcasts) && zhitm_check_defaults_(service, &service->methods) &&
-           zhitm_check_defaults_(service, &service->broadcasts);
+           zhitm_check_defaults_(service, &service->broadcasts) && zhitm_check_docs_(service);
 }
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {

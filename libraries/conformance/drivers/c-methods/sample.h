@@ -355,9 +355,16 @@ static void spell(zhit_call *c) {
     zhit_return_records(c, "Letter", zhit_bytes(c, 0), zhit_length(c, 0), 1, give_letter_field);
 }
 
+static void echo_rights(zhit_call *c) {
+    zhit_return_enum(c, "Rights", zhit_enum(c, 0));
+}
+
 #define SAMPLE_RECORD "Letter(text text, bool? is_a)"
 
 static const char *const sample_records[] = {SAMPLE_RECORD, NULL};
+static const zhit_member sample_rights[] = {{"READ", 1}, {"WRITE", 2}, {NULL, 0}};
+static const zhit_enumeration sample_enums[] = {{"Rights", sample_rights, 1}, {NULL, NULL, 0}};
+static const zhit_doc sample_docs[] = {{"", "The sample."}, {"Thing.name()", "Its name."}, {NULL, NULL}};
 static const zhit_type sample_types[] = {{"Thing", destroy}, {"Part", destroy}, {NULL, NULL}};
 
 static const zhit_method sample_methods[] = {
@@ -371,6 +378,7 @@ static const zhit_method sample_methods[] = {
     {"echo_ints(int values[])", echo_ints},
     {"echo_int64s(int64 values[])", echo_int64s},
     {"echo_doubles(double values[])", echo_doubles},
+    {"echo_rights(Rights value)", echo_rights},
     {"as_text(bytes value)", as_text},
     {"nulls()", nulls},
     {"subtract(int a, int b)", subtract},
@@ -421,6 +429,8 @@ static zhit_methods sample_server(void) {
     server.methods = sample_methods;
     server.types = sample_types;
     server.records = sample_records;
+    server.enums = sample_enums;
+    server.docs = sample_docs;
     server.broadcasts = sample_broadcasts;
     server.around = around;
     server.open = open_page;
