@@ -7,13 +7,16 @@ use serde_json::Value;
 
 use crate::listed;
 use crate::method::{Method, Parameter, Passing};
-use crate::types::{Declared, Type};
+use crate::types::{Declared, MAX_DEPTH, Type};
 
 /// A server's methods and types, in the server's order. Names are unique within each list, and may be any text.
 #[derive(Clone, Debug)]
 pub struct Description {
     /// The language of the server.
     pub server: Server,
+    /// The doc string of the served class. It is never blank, and has no control characters except line feeds between
+    /// its lines, and none that change the direction of text. Each language must still escape its own syntax.
+    pub doc: Option<String>,
     /// The methods of the server itself.
     pub methods: Vec<Method>,
     /// The classes of handles.
@@ -40,6 +43,8 @@ pub enum Server {
 pub struct Class {
     /// The server's name for it.
     pub name: String,
+    /// Its doc string, in the form of [`Description::doc`].
+    pub doc: Option<String>,
     /// The indices of its direct bases. They form no cycle.
     pub bases: Vec<usize>,
     /// The methods that it declares itself. One may hide an inherited method with other parameters or another result.
@@ -51,6 +56,8 @@ pub struct Class {
 pub struct Record {
     /// The server's name for it.
     pub name: String,
+    /// Its doc string, in the form of [`Description::doc`].
+    pub doc: Option<String>,
     /// Its fields.
     pub fields: Vec<Field>,
     /// The marker in which it travels, or `None` for a plain object.
@@ -82,6 +89,8 @@ pub struct Field {
 pub struct Enum {
     /// The server's name for it.
     pub name: String,
+    /// Its doc string, in the form of [`Description::doc`].
+    pub doc: Option<String>,
     /// Its members. Several may have the same number.
     pub members: Vec<Member>,
     /// Whether a value combines members.
@@ -141,7 +150,7 @@ impl Description {
             server,
             declared: &declared,
         };
-        let methods = |class: Option<usize>| -> Vec<Method> {
+        let methods = |class: Option<usize>| -> Result<Vec<Method>, String> {
             let own = listed
                 .methods
                 .iter()
@@ -151,16 +160,21 @@ impl Description {
                 .map(|one| reader.method(one, class))
                 .collect()
         };
-        let class = |index: usize| Class {
-            name: classes[index].clone(),
-            bases: Vec::new(),
-            methods: methods(Some(index)),
+        let class = |index: usize| {
+            let own = listed.classes.iter().find(|one| one.name == *classes[index]);
+            methods(Some(index)).map(|methods| Class {
+                name: classes[index].clone(),
+                doc: own.and_then(|one| read_doc(one.doc.as_deref())),
+                bases: Vec::new(),
+                methods,
+            })
         };
         let mut description = Self {
             server,
-            methods: methods(None),
-            classes: (0..classes.len()).map(class).collect(),
-            records: records.iter().map(|one| reader.record(one)).collect(),
+            doc: read_doc(listed.doc.as_deref()),
+            methods: methods(None)?,
+            classes: (0..classes.len()).map(class).collect::<Result<_, _>>()?,
+            records: records.iter().map(|one| reader.record(one)).collect::<Result<_, _>>()?,
             enums: enums.iter().copied().map(read_enum).collect(),
             errors: unique(&listed.errors, |one| &one.name)
                 .iter()
@@ -263,6 +277,25 @@ fn unique<'a, T>(items: impl IntoIterator<Item = &'a T>, name: impl Fn(&'a T) ->
     items.into_iter().filter(|item| seen.insert(name(item))).collect()
 }
 
+/// Spells out the characters that could end a comment, or make the code around it look different than it is.
+fn read_doc(doc: Option<&str>) -> Option<String> {
+    let spell = |letter: char| match letter {
+        '\t' => "    ".to_owned(),
+        '\0'..='\u{1f}'
+        | '\u{7f}'..='\u{9f}'
+        | '\u{61c}'
+        | '\u{200e}'
+        | '\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2066}'..='\u{2069}'
+        | '\u{feff}' => format!("U+{:04X}", u32::from(letter)),
+        _ => letter.to_string(),
+    };
+    let lines = doc?.trim().lines();
+    let lines: Vec<String> = lines.map(|line| line.trim_end().chars().map(spell).collect()).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
 fn read_enum(listed: &listed::Enum) -> Enum {
     let member = |one: &listed::Member| Member {
         name: one.name.clone(),
@@ -270,6 +303,7 @@ fn read_enum(listed: &listed::Enum) -> Enum {
     };
     Enum {
         name: listed.name.clone(),
+        doc: read_doc(listed.doc.as_deref()),
         members: unique(&listed.members, |one| &one.name)
             .into_iter()
             .map(member)
@@ -286,65 +320,76 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn method(&self, listed: &listed::Method, class: Option<usize>) -> Method {
+    fn method(&self, listed: &listed::Method, class: Option<usize>) -> Result<Method, String> {
         let parameter = |one: &listed::Parameter| {
             let Field {
                 name,
                 kind,
                 is_optional,
-            } = self.field(one);
+            } = self.field(&listed.name, one)?;
             let passing = match (one.positional, one.keyword) {
                 (true, _) => Passing::Position,
                 (false, true) => Passing::Keyword,
                 (false, false) => Passing::Name,
             };
-            Parameter {
+            Ok(Parameter {
                 name,
                 kind,
                 is_optional,
                 passing,
-            }
+            })
         };
-        Method {
+        Ok(Method {
             name: listed.name.clone(),
+            doc: read_doc(listed.doc.as_deref()),
             class,
             parameters: unique(&listed.parameters, |one| &one.name)
                 .into_iter()
                 .map(parameter)
-                .collect(),
+                .collect::<Result<_, String>>()?,
             result: if listed.result == "void" {
                 Type::Void
             } else {
-                Type::parse(&listed.result, self.declared)
+                self.kind(&listed.name, &listed.result)?
             },
             sends_pieces: listed.pieces,
             takes_more: listed.more,
-        }
+        })
     }
 
-    fn record(&self, listed: &listed::Record) -> Record {
+    fn record(&self, listed: &listed::Record) -> Result<Record, String> {
         let kind = ["dataclass", "namedtuple"]
             .into_iter()
             .find(|kind| *kind == listed.marker);
-        Record {
+        Ok(Record {
             name: listed.name.clone(),
+            doc: read_doc(listed.doc.as_deref()),
             fields: unique(&listed.fields, |one| &one.name)
                 .into_iter()
-                .map(|one| self.field(one))
-                .collect(),
+                .map(|one| self.field(&listed.name, one))
+                .collect::<Result<_, _>>()?,
             marker: kind
                 .zip(listed.class.clone())
                 .map(|(kind, class)| Marker { kind, class }),
-        }
+        })
     }
 
-    fn field(&self, listed: &listed::Parameter) -> Field {
+    fn field(&self, owner: &str, listed: &listed::Parameter) -> Result<Field, String> {
         let may_be_missing = self.server == Server::C && listed.kind.ends_with('?');
-        Field {
+        Ok(Field {
             name: listed.name.clone(),
-            kind: Type::parse(&listed.kind, self.declared),
+            kind: self.kind(owner, &listed.kind)?,
             is_optional: listed.optional || listed.default.is_some() || may_be_missing,
-        }
+        })
+    }
+
+    fn kind(&self, owner: &str, text: &str) -> Result<Type, String> {
+        Type::parse(text, self.declared).ok_or_else(|| {
+            format!(
+                "cannot generate code for {owner:?}: one of its types is nested more than {MAX_DEPTH} deep (DEPTH); \
+                 simplify that type"
+            )
+        })
     }
 }
 
@@ -416,6 +461,28 @@ mod tests {
             .map(|one| description.can_run_later(one))
             .collect();
         assert_eq!(offered, [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_type_that_is_nested_too_deeply_is_an_error() {
+        let parse = |depth: usize| {
+            let result = format!("int{}", "[]".repeat(depth));
+            Description::parse(&json!({"language": "c", "methods": [{"name": "deep", "result": result}]}))
+        };
+        assert!(parse(MAX_DEPTH).is_ok());
+        let error = parse(MAX_DEPTH + 1).unwrap_err();
+        assert!(error.contains("\"deep\": one of its types is nested"), "{error}");
+    }
+
+    #[test]
+    fn a_doc_string_has_only_visible_characters() {
+        let methods = json!([{"name": "f", "doc": "\na\u{202e}b\r\n\n\tc\rd\u{2028}e\0 \n"}]);
+        let description = Description::parse(&json!({"language": "python", "doc": " \n", "methods": methods})).unwrap();
+        assert_eq!(description.doc, None);
+        assert_eq!(
+            description.methods[0].doc.as_deref(),
+            Some("aU+202Eb\n\n    cU+000DdU+2028eU+0000")
+        );
     }
 
     #[test]

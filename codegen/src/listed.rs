@@ -6,6 +6,7 @@ use serde_json::Value;
 #[derive(Deserialize)]
 pub(crate) struct Types {
     pub language: String,
+    pub doc: Option<String>,
     pub methods: Vec<Method>,
     #[serde(default)]
     pub classes: Vec<Class>,
@@ -21,6 +22,7 @@ pub(crate) struct Types {
 #[serde(default)]
 pub(crate) struct Method {
     pub name: String,
+    pub doc: Option<String>,
     pub class: Option<String>,
     pub parameters: Vec<Parameter>,
     pub result: String,
@@ -45,6 +47,7 @@ pub(crate) struct Parameter {
 #[serde(default)]
 pub(crate) struct Class {
     pub name: String,
+    pub doc: Option<String>,
     pub bases: Vec<String>,
 }
 
@@ -52,6 +55,7 @@ pub(crate) struct Class {
 #[serde(default)]
 pub(crate) struct Record {
     pub name: String,
+    pub doc: Option<String>,
     pub fields: Vec<Parameter>,
     pub class: Option<String>,
     pub marker: String,
@@ -61,6 +65,7 @@ pub(crate) struct Record {
 #[serde(default)]
 pub(crate) struct Enum {
     pub name: String,
+    pub doc: Option<String>,
     pub members: Vec<Member>,
     pub flags: bool,
     pub class: Option<String>,

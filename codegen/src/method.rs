@@ -7,6 +7,8 @@ use crate::types::Type;
 pub struct Method {
     /// The server's name for it, unique within its class.
     pub name: String,
+    /// Its doc string, in the form of [`Description::doc`](crate::Description::doc).
+    pub doc: Option<String>,
     /// The index of the class that declares it, or `None` for the server.
     pub class: Option<usize>,
     /// In the server's order, with unique names.

@@ -1,6 +1,6 @@
 //! Turns a server's names, which may be any text, into identifiers.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use heck::{ToLowerCamelCase, ToShoutySnakeCase, ToUpperCamelCase};
 
@@ -17,6 +17,11 @@ pub fn pascal(name: &str) -> String {
 /// Returns an identifier such as `PAGE_COUNT`.
 pub fn upper(name: &str) -> String {
     identifier(&name.to_shouty_snake_case(), "N")
+}
+
+/// Returns the name itself, without the characters that an identifier cannot have.
+pub fn verbatim(name: &str) -> String {
+    identifier(name, if name.starts_with('_') { "" } else { "_" })
 }
 
 fn identifier(words: &str, prefix: &str) -> String {
@@ -42,6 +47,8 @@ fn is_letter(letter: char) -> bool {
 pub struct Scope {
     reserved: HashSet<String>,
     taken: HashSet<String>,
+    /// The server's own spellings, which no other member may get.
+    listed: HashSet<String>,
     ignores_case: bool,
 }
 
@@ -54,7 +61,8 @@ impl Scope {
         }
     }
 
-    /// Makes the identifiers differ in more than case, as the names of files must on Windows and macOS.
+    /// Makes the identifiers differ in more than case, as the names of files must on Windows and macOS. Those that keep
+    /// the server's spelling are exempt.
     #[must_use]
     pub fn ignoring_case(self) -> Self {
         Self {
@@ -63,19 +71,68 @@ impl Scope {
         }
     }
 
+    /// Names all of a server's members in this scope, in a style such as [`camel`]. Names that are equal apart from
+    /// case and underscores keep the server's spelling instead, since the style would hide which is which.
+    pub fn take_all<'a>(&mut self, names: impl IntoIterator<Item = &'a str>, style: fn(&str) -> String) -> Vec<String> {
+        self.take_all_as(names, style, verbatim)
+    }
+
+    /// Like [`Scope::take_all`], with another function in place of [`verbatim`].
+    pub fn take_all_as<'a>(
+        &mut self,
+        names: impl IntoIterator<Item = &'a str>,
+        style: fn(&str) -> String,
+        keep: fn(&str) -> String,
+    ) -> Vec<String> {
+        let names: Vec<_> = names.into_iter().collect();
+        let fold = |name: &str| name.replace('_', "").to_uppercase();
+        let mut counts = HashMap::<_, usize>::new();
+        for name in &names {
+            *counts.entry(fold(name)).or_default() += 1;
+            self.listed.insert((*name).to_owned());
+        }
+        let spell = |name: &&str| {
+            if counts[&fold(name)] > 1 {
+                keep(name)
+            } else {
+                style(name)
+            }
+        };
+        let wanted: Vec<_> = names.iter().map(spell).collect();
+        // A name that needs no change comes first, so that no other can displace it.
+        let is_exact = |(name, wanted): (&&str, &String)| name == wanted && self.is_free(wanted, name);
+        let exact: Vec<_> = names.iter().zip(&wanted).map(is_exact).collect();
+        for (name, _) in names.iter().zip(&exact).filter(|(_, is_exact)| **is_exact) {
+            self.taken.insert(self.key(name));
+        }
+        let all = names.into_iter().zip(wanted).zip(exact);
+        all.map(|((name, wanted), is_exact)| if is_exact { wanted } else { self.take_for(&wanted, name) })
+            .collect()
+    }
+
     /// Returns `wanted` if it is free. A reserved name gets an underscore, as in `class_`, and a name that was taken
     /// before gets a number, as in `size2`.
     pub fn take(&mut self, wanted: &str) -> String {
+        self.take_for(wanted, "")
+    }
+
+    fn take_for(&mut self, wanted: &str, own: &str) -> String {
         let mut name = wanted.to_owned();
         if self.reserved.contains(wanted) {
             name.push('_');
         }
         let mut count = 1;
-        while self.reserved.contains(&name) || !self.taken.insert(self.key(&name)) {
+        while !self.is_free(&name, own) {
             count += 1;
             name = format!("{wanted}{count}");
         }
+        self.taken.insert(self.key(&name));
         name
+    }
+
+    /// Whether the member that the server calls `own` may have this name.
+    fn is_free(&self, name: &str, own: &str) -> bool {
+        !self.reserved.contains(name) && !self.has(name) && (name == own || !self.listed.contains(name))
     }
 
     /// Whether [`Scope::take`] has returned this name.
@@ -104,6 +161,27 @@ mod tests {
             ["pageCount", "httpServer", "größe", "n3d", "n", "xU000a", "x"]
         );
         assert_eq!([pascal("page_count"), upper("pageCount")], ["PageCount", "PAGE_COUNT"]);
+    }
+
+    #[test]
+    fn similar_names_keep_their_spelling() {
+        let names = ["Mb", "MB", "kilo_byte", "a_b", "ab", "_ab"];
+        assert_eq!(
+            Scope::default().take_all(names, upper),
+            ["Mb", "MB", "KILO_BYTE", "a_b", "ab", "_ab"]
+        );
+        let mut types = Scope::default().ignoring_case();
+        assert_eq!(types.take_all(["URL", "Url"], pascal), ["URL", "Url"]);
+        assert_eq!(types.take("url"), "url2");
+    }
+
+    #[test]
+    fn no_member_gets_the_name_of_another() {
+        let names = ["class", "class_", "class2", "a-b", "aB", "x!", "x?", "x2"];
+        assert_eq!(
+            Scope::new(["class"]).take_all(names, camel),
+            ["class3", "class_", "class2", "aB2", "aB", "x", "x3", "x2"]
+        );
     }
 
     #[test]

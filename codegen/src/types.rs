@@ -1,7 +1,7 @@
 //! The type of a parameter, result or field.
 
 /// `DEPTH` of the call format: no value is nested more deeply.
-const MAX_DEPTH: usize = 100;
+pub(crate) const MAX_DEPTH: usize = 100;
 
 /// A parsed type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -70,37 +70,41 @@ pub enum Type {
 pub(crate) type Declared<'a> = &'a dyn Fn(&str) -> Option<Type>;
 
 impl Type {
-    /// Parses the type of a value. Each part that it does not understand becomes `Any`.
-    pub(crate) fn parse(text: &str, declared: Declared) -> Self {
+    /// Parses the type of a value. Each part that it does not understand becomes `Any`. Returns `None` if the type is
+    /// nested too deeply.
+    pub(crate) fn parse(text: &str, declared: Declared) -> Option<Self> {
         Self::parse_at(0, text, declared)
     }
 
-    fn parse_at(depth: usize, text: &str, declared: Declared) -> Self {
+    fn parse_at(depth: usize, text: &str, declared: Declared) -> Option<Self> {
+        if depth > MAX_DEPTH {
+            return None;
+        }
         let text = text.trim();
         let part = |text| Self::parse_at(depth + 1, text, declared);
-        if depth > MAX_DEPTH {
-            Self::Any
-        } else if let Some(known) = Self::plain(text).or_else(|| declared(text)) {
+        Some(if let Some(known) = Self::plain(text).or_else(|| declared(text)) {
             known
         } else if let Some(inner) = text.strip_suffix('?') {
-            match part(inner) {
+            match part(inner)? {
                 nullable @ (Self::Any | Self::Optional(_)) => nullable,
                 other => Self::Optional(other.into()),
             }
         } else if let Some((item, _length)) = text.strip_suffix(']').and_then(|rest| rest.rsplit_once('[')) {
-            Self::List(part(item).into())
+            Self::List(part(item)?.into())
         } else if let Some((name, items)) = text.strip_suffix('>').and_then(|rest| rest.split_once('<')) {
             match (name, split(items).as_slice()) {
-                ("set", [item]) => Self::Set(part(item).into()),
-                ("generator", [item]) => Self::Generator(part(item).into()),
-                ("map", [value]) => Self::Dict(Self::Text.into(), part(value).into()),
-                ("dict", [key, value]) => Self::Dict(part(key).into(), part(value).into()),
-                ("tuple", all) if !items.is_empty() => Self::Tuple(all.iter().copied().map(part).collect()),
+                ("set", [item]) => Self::Set(part(item)?.into()),
+                ("generator", [item]) => Self::Generator(part(item)?.into()),
+                ("map", [value]) => Self::Dict(Self::Text.into(), part(value)?.into()),
+                ("dict", [key, value]) => Self::Dict(part(key)?.into(), part(value)?.into()),
+                ("tuple", all) if !items.is_empty() => {
+                    Self::Tuple(all.iter().copied().map(part).collect::<Option<_>>()?)
+                }
                 _ => Self::Any,
             }
         } else {
             Self::Any
-        }
+        })
     }
 
     fn plain(name: &str) -> Option<Self> {
@@ -171,7 +175,7 @@ mod tests {
     use super::Type::{self, Any, Dict, Double, Generator, Int, List, Optional, Record, Set, Text, Tuple};
 
     fn parse(text: &str) -> Type {
-        Type::parse(text, &|name| (name == "Row").then_some(Record(3)))
+        Type::parse(text, &|name| (name == "Row").then_some(Record(3))).unwrap()
     }
 
     #[test]
@@ -205,6 +209,6 @@ mod tests {
             assert_eq!(parse(text), Any, "{text}");
         }
         assert_eq!(parse("generator<Other>"), Generator(Any.into()));
-        assert_eq!(parse(&format!("int{}", "?".repeat(100_000))), Any);
+        assert_eq!(Type::parse(&format!("int{}", "?".repeat(100_000)), &|_| None), None);
     }
 }

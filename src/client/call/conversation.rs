@@ -129,7 +129,11 @@ impl Conversation {
         if call.download.is_some() {
             keys.push(("accept", Json::Array(vec![Json::text("pieces")])));
         } else if matches!(phase, Phase::List(_)) {
-            keys.push(("accept", Json::Array(vec![Json::text("types")])));
+            let mut accepted = vec![Json::text("types")];
+            if format == Format::Json || matches!(phase, Phase::List(Some(_))) {
+                accepted.push(Json::text("docs"));
+            }
+            keys.push(("accept", Json::Array(accepted)));
         }
         let mut printing = Printing::new(format, call.download.as_ref());
         for arguments in call.constructor.iter().chain([&call.arguments]) {

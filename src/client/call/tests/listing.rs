@@ -45,7 +45,7 @@ fn the_text_merges_the_types_of_python_methods_and_json_adds_them() {
     assert_eq!(text.stdout.lines().collect::<Vec<_>>(), lines.map(|(_, typed)| typed));
     assert_eq!(list("c", Format::Text).stdout.lines().collect::<Vec<_>>(), bare);
     let json = list("python", Format::Json);
-    assert_eq!(json.requests, text.requests);
+    assert_eq!(json.requests, [r#"{"do":"list","accept":["types","docs"]}"#]);
     assert_eq!(json.stdout, reply("python"));
 }
 
@@ -72,7 +72,9 @@ fn generating() -> Call {
 fn code_is_generated_from_decoded_types() {
     let types = json!({"language": "python", "methods": [{"name": {"$": "str", "v": 0}, "result": "text"}]});
     let reply = format!("{}\ngreet", json!({"value": [], "types": types, "buffers": [5]}));
-    let code = talk(generating(), Format::Text, &[reply]).unwrap().stdout;
+    let talked = talk(generating(), Format::Text, &[reply]).unwrap();
+    assert_eq!(talked.requests, [r#"{"do":"list","accept":["types","docs"]}"#]);
+    let code = talked.stdout;
     let interface = "export interface Shop {\n  greet(options?: zhit.AskOptions): Promise<string>;\n}\n";
     assert!(code.contains(interface), "{code}");
 }
