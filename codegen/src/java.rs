@@ -1,10 +1,14 @@
 //! The Java output: one interface, in which all other types are nested. It builds on libraries/java/source/typed/.
 
 mod code;
+mod constants;
 mod data;
 mod forms;
+mod limits;
 mod slots;
 mod spelling;
+
+use std::collections::HashSet;
 
 use code::{Code, quote};
 use forms::Forms;
@@ -14,8 +18,10 @@ use spelling::Spelling;
 use crate::options::JAVA_TYPES;
 use crate::{Description, Options, Type};
 
-/// Returns one Java source file, in ASCII. The options must have passed [`Options::check`].
-pub fn java(description: &Description, options: &Options) -> String {
+/// Returns one Java source file, in ASCII, unless the server exceeds a limit of the JVM. The options must have passed
+/// [`Options::check`].
+pub fn java(description: &Description, options: &Options) -> Result<String, String> {
+    limits::check(description, options)?;
     let mut writer = Writer {
         description,
         slots: Slots::new(description),
@@ -24,13 +30,13 @@ pub fn java(description: &Description, options: &Options) -> String {
     };
     writer.main_interface();
     let body = writer.code.finish();
-    header(options, &body) + &body
+    Ok(header(options, &body) + &body)
 }
 
 fn header(options: &Options, body: &str) -> String {
+    let words: HashSet<_> = body.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
     let is_used = |path: &&str| {
-        let mut words = body.split(|letter: char| !letter.is_ascii_alphanumeric());
-        !path.starts_with("java.lang.") && words.any(|word| Some(word) == path.rsplit('.').next())
+        !path.starts_with("java.lang.") && path.rsplit('.').next().is_some_and(|name| words.contains(name))
     };
     let client = options.client.as_ref().filter(|_| options.client != options.package);
     let imports = JAVA_TYPES.split(' ').filter(is_used).map(str::to_owned);
@@ -52,23 +58,29 @@ struct Writer<'a> {
 impl Writer<'_> {
     fn main_interface(&mut self) {
         let names = self.spelling.owner(None).clone();
-        self.code
-            .line("/** The server's methods. A fake overrides those that its test needs. */");
+        let own = "The server's methods. A fake overrides those that its test needs.";
+        self.code.doc_or(self.description.doc.as_deref(), own);
         self.code.open(&format!("public interface {}", names.direct));
         self.code
             .line("/** Wraps an open Hit. Closing it is still up to you. */");
         let head = format!("static {} of(Zhit hit)", names.direct);
         self.code
             .method(&head, &format!("return new Impl.{}(hit);", names.stub));
+        let work = format!("Zhit.TypedWork<{}, T, E> work", names.later);
+        let block = format!("instance -> work.run(new Impl.{}(() -> instance))", names.planned);
+        let head = |parameters| format!("static <T, E extends Exception> T later({parameters}) throws E, IOException");
         self.code
             .line("/** Runs a block as a whole Hit, in a single request, like {@link Zhit.Builder#later}. */");
-        let parameters = format!(
-            "Zhit.Builder builder, Zhit.TypedWork<{}, T, E> work, Object... classArgs",
-            names.later
+        self.code.method(
+            &head(format!("Zhit.Builder builder, {work}, Object... classArgs")),
+            &format!("return builder.later({block}, classArgs);"),
+        );
+        self.code.line(
+            "/** Runs a block against a fake, whose methods are called in order after the block has returned. */",
         );
         self.code.method(
-            &format!("static <T, E extends Exception> T later({parameters}) throws E, IOException"),
-            "return builder.later(instance -> work.run(() -> instance), classArgs);",
+            &head(format!("{} fake, {work}", names.direct)),
+            &format!("return Zhit.Invocation.rehearse(fake, {block});"),
         );
         for slot in self.slots.declared_by(None) {
             Forms::new(&slot, &mut self.spelling, &mut self.code).declare();
@@ -88,10 +100,7 @@ impl Writer<'_> {
         data::write(self.description, &mut self.spelling, &mut self.code);
         self.code.line("/** Not for callers. */");
         self.code.open("final class Impl");
-        for field in self.spelling.codec_fields() {
-            self.code.line(field);
-        }
-        self.code.gap();
+        self.spelling.finish_codecs().write(&mut self.code);
         self.code.open("private Impl()");
         self.code.close();
         self.code.nest(&implementation);
@@ -118,13 +127,22 @@ impl Writer<'_> {
         let name = self.spelling.owner(Some(class)).direct.clone();
         let bases = self.bases(Some(class), |base| &base.direct, "Zhit.Remote");
         let codec = self.spelling.codec(&Type::Handle(class));
-        self.code
-            .line("/** An object that stays in the server until you close it or its Hit. */");
+        let own = "An object that stays in the server until you close it or its Hit.";
+        self.code.doc_or(self.description.classes[class].doc.as_deref(), own);
         self.code.open(&format!("interface {name} extends {bases}"));
         self.code.line("/** Wraps a handle from an untyped result. */");
         self.code.method(
             &format!("static {name} of(Zhit.Handle handle)"),
             &format!("return {codec}.convert(handle);"),
+        );
+        self.code
+            .line("/** Lets a placeholder be part of a list, map or tuple of placeholders. */");
+        self.code.method(
+            &format!(
+                "static Zhit.Pending<{name}> later({} placeholder)",
+                self.spelling.owner(Some(class)).later
+            ),
+            &format!("return {codec}.pending(placeholder);"),
         );
         for slot in self.slots.declared_by(Some(class)) {
             Forms::new(&slot, &mut self.spelling, &mut self.code).declare();
@@ -134,7 +152,7 @@ impl Writer<'_> {
 
     fn later_interface(&mut self, owner: Option<usize>) {
         let names = self.spelling.owner(owner).clone();
-        let bases = self.bases(owner, |base| &base.later, "Zhit.Sendable");
+        let bases = self.bases(owner, |base| &base.later, "Zhit.Placeholder");
         self.code.line(&format!(
             "/** Stands for a {{@link {}}} in a block of {{@code later}}. */",
             names.direct
@@ -154,7 +172,16 @@ impl Writer<'_> {
         if !self.description.classes.is_empty() {
             self.wrapper();
         }
-        self.owners().for_each(|owner| self.stub(owner));
+        for owner in self.owners() {
+            self.stub(owner);
+            let spelling::Owner { later, planned, .. } = self.spelling.owner(owner);
+            self.code.open(&format!(
+                "private static final class {planned} extends Zhit.Planned implements {later}"
+            ));
+            self.code
+                .method(&format!("{planned}(Zhit.Sendable call)"), "super(call);");
+            self.code.close();
+        }
         std::mem::replace(&mut self.code, outer)
     }
 

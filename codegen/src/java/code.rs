@@ -10,9 +10,12 @@ const INDENT: &str = "    ";
 /// The methods of `Object` and `Zhit.Sendable`.
 const INHERITED: &str = "clone equals finalize getClass hashCode notify notifyAll toString toZhit wait";
 
+/// Expressions start with these types, so no variable may hide them.
+const QUALIFIERS: [&str; 2] = ["Impl", "Zhit"];
+
 /// Returns a scope for variables.
 pub(super) fn variables() -> Scope {
-    Scope::new(JAVA_KEYWORDS.split(' '))
+    Scope::new(JAVA_KEYWORDS.split(' ').chain(QUALIFIERS))
 }
 
 /// Returns a scope for the methods of a type, which has these `own` ones in any case.
@@ -21,6 +24,7 @@ pub(super) fn members(own: &[&str]) -> Scope {
         JAVA_KEYWORDS
             .split(' ')
             .chain(INHERITED.split(' '))
+            .chain(QUALIFIERS)
             .chain(own.iter().copied()),
     )
 }
@@ -40,6 +44,18 @@ pub(super) fn quote_all<'a>(texts: impl IntoIterator<Item = &'a str>) -> String 
     texts.into_iter().map(quote).collect::<Vec<_>>().join(", ")
 }
 
+/// Returns Javadoc that shows this text. It cannot end the comment, or start a tag or a Unicode escape.
+fn html(text: &str) -> String {
+    let escape = |letter: char| match letter {
+        '&' => "&amp;".to_owned(),
+        '<' => "&lt;".to_owned(),
+        '>' => "&gt;".to_owned(),
+        '@' | '\\' => format!("&#{};", u32::from(letter)),
+        _ => letter.to_string(),
+    };
+    text.chars().map(escape).collect::<String>().replace("*/", "*&#47;")
+}
+
 /// Lines of source code.
 #[derive(Default)]
 pub(super) struct Code {
@@ -51,6 +67,28 @@ impl Code {
     pub(super) fn line(&mut self, text: &str) {
         let indent = if text.is_empty() { 0 } else { self.depth };
         self.lines.push(INDENT.repeat(indent) + text);
+    }
+
+    /// Adds a server's doc string, if there is one. The lines after its first paragraph keep their layout.
+    pub(super) fn doc(&mut self, doc: Option<&str>) {
+        let Some(text) = doc.map(html) else { return };
+        let text = match text.split_once("\n\n") {
+            Some((summary, rest)) => format!("{summary}\n\n<pre>\n{rest}\n</pre>"),
+            None if text.contains('\n') => text,
+            None => return self.line(&format!("/** {text} */")),
+        };
+        self.line("/**");
+        text.lines().for_each(|line| self.line(format!(" * {line}").trim_end()));
+        self.line(" */");
+    }
+
+    /// Adds a server's doc string, or else the generator's own Javadoc.
+    pub(super) fn doc_or(&mut self, doc: Option<&str>, own: &str) {
+        if doc.is_some() {
+            self.doc(doc);
+        } else {
+            self.line(&format!("/** {own} */"));
+        }
     }
 
     /// Adds an empty line, unless the block is empty.

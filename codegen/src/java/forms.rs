@@ -3,22 +3,48 @@
 //! The *main* overload takes the required arguments, the stream of a download and the optional arguments. The others
 //! omit the optional arguments or add a `Control`. In the interface they call the main one, so a fake overrides only
 //! that.
+//!
+//! In `later`, one more overload takes a placeholder for each required argument. It ends in varargs that callers leave
+//! empty, because Java considers such an overload last: a call that fits the usual one, even with `null`, is never
+//! ambiguous.
 
-use super::code::{Code, quote, quote_all, variables};
+use super::code::{Code, members, quote, quote_all, variables};
 use super::slots::Slot;
-use super::spelling::{Optional, Optionals, Place, Spelling};
+use super::spelling::{Optional, Optionals, Owner, Place, Spelling};
 use crate::names::camel;
-use crate::{Method, Server, Type};
+use crate::{Description, Method, Server, Type};
+
+/// javac reads a chain of calls recursively, and overflows its stack after a few hundred.
+const MAX_CHAIN: usize = 50;
 
 /// Returns the body of a method that a fake has not overridden.
 pub(super) fn unimplemented(name: &str) -> String {
     format!("throw Zhit.Invocation.unimplemented(this, {});", quote(name))
 }
 
+/// Whether a method has an overload with an `OutputStream`. A C method that declares no result may stream output too.
+pub(super) fn may_download(description: &Description, method: &Method) -> bool {
+    description.can_download(method) || (description.server == Server::C && method.result == Type::Any)
+}
+
+/// A parameter or a field.
 #[derive(Clone)]
-struct Variable {
-    java: String,
-    name: String,
+pub(super) struct Variable {
+    pub java: String,
+    /// The type that takes a placeholder in its place.
+    pub pending: String,
+    pub name: String,
+}
+
+impl Variable {
+    /// Returns one whose type stays the same beside placeholders.
+    fn plain(java: &str, name: String) -> Self {
+        Self {
+            java: java.to_owned(),
+            pending: java.to_owned(),
+            name,
+        }
+    }
 }
 
 /// A main overload.
@@ -26,7 +52,11 @@ struct Form {
     required: Vec<Variable>,
     options: Option<Variable>,
     control: Variable,
+    /// The varargs of the overload for placeholders, if that is needed.
+    none: Option<Variable>,
     result: Type,
+    /// The statements that must precede `invocation`.
+    prelude: String,
     /// Creates the `Zhit.Invocation`, with one line for each step.
     invocation: String,
 }
@@ -57,6 +87,18 @@ fn returning(result: &str, expression: &str) -> String {
     format!("{}{expression};", if result == "void" { "" } else { "return " })
 }
 
+/// Returns the statements and the expression that run these steps. A long chain continues from a variable.
+fn chain(steps: &[String], variable: String) -> (String, String) {
+    if steps.len() <= MAX_CHAIN {
+        return (String::new(), steps.join("\n"));
+    }
+    let parts: Vec<_> = steps.chunks(MAX_CHAIN).map(|part| part.join("\n")).collect();
+    (
+        format!("var {variable} = {};\n", parts.join(&format!(";\n{variable}"))),
+        variable,
+    )
+}
+
 pub(super) struct Forms<'a, 'd> {
     name: &'a str,
     method: &'a Method,
@@ -80,6 +122,7 @@ impl<'a, 'd> Forms<'a, 'd> {
         for form in self.forms(Place::Argument) {
             let result = self.spelling.java(&form.result, Place::Result);
             let mut add = |variables: Vec<&Variable>, body: &str| {
+                self.code.doc(self.method.doc.as_deref());
                 self.code.method(
                     &format!(
                         "default {result} {name}({}) throws IOException",
@@ -109,15 +152,17 @@ impl<'a, 'd> Forms<'a, 'd> {
                 self.spelling.java(&form.result, Place::Result),
                 self.spelling.codec(&form.result),
             );
-            let mut add = |variables: Vec<&Variable>, call: &str| {
+            let mut add = |variables: Vec<&Variable>, prelude: &str, call: &str| {
                 let head = format!("public {result} {name}({}) throws IOException", declarations(variables));
-                self.code.overriding(&head, &returning(&result, call));
+                self.code
+                    .overriding(&head, &format!("{prelude}{}", returning(&result, call)));
             };
             let mut arguments = names(form.main());
             arguments.push("(Zhit.Control) null".to_owned());
-            add(form.main(), &format!("{name}({})", arguments.join(", ")));
+            add(form.main(), "", &format!("{name}({})", arguments.join(", ")));
             add(
                 form.with_control(),
+                &form.prelude,
                 &format!("{}\n.run({target}, {}, {codec})", form.invocation, form.control.name),
             );
         }
@@ -126,26 +171,40 @@ impl<'a, 'd> Forms<'a, 'd> {
     /// Writes the method into its interface for `later`.
     pub(super) fn plan(&mut self) {
         let name = self.name;
+        let declaring = self.spelling.owner(self.method.class).direct.clone();
         for form in self.forms(Place::Later) {
-            let (result, end) = if let Type::Handle(_) = form.result.required() {
+            let mut faked = vec![format!("{declaring}.class"), quote(name)];
+            faked.extend(names(form.main()));
+            let call = format!("{}\n.fakedBy({})", form.invocation, faked.join(", "));
+            let (result, body) = if let Type::Handle(class) = form.result.required() {
+                let Owner { later, planned, .. } = self.spelling.owner(Some(*class));
                 (
-                    self.spelling.java(&form.result, Place::Later),
-                    ".plan(this)::toZhit".to_owned(),
+                    later.clone(),
+                    format!("return new Impl.{planned}({call}\n.plan(this));"),
                 )
             } else {
                 let result = format!("Zhit.Pending<{}>", self.spelling.boxed(&form.result, Place::Result));
-                (result, format!(".plan(this, {})", self.spelling.codec(&form.result)))
+                (
+                    result,
+                    format!("return {call}\n.plan(this, {});", self.spelling.codec(&form.result)),
+                )
             };
-            let head = |variables: Vec<&Variable>| format!("default {result} {name}({})", declarations(variables));
-            self.code
-                .method(&head(form.main()), &format!("return {}\n{end};", form.invocation));
-            if let Some(options) = &form.options {
-                let mut arguments = names(&form.required);
-                arguments.push(format!("new {}()", options.java));
-                self.code.method(
-                    &head(form.required.iter().collect()),
-                    &format!("return {name}({});", arguments.join(", ")),
-                );
+            let pending = |one: &Variable| Variable::plain(&one.pending, one.name.clone());
+            let mut variants = vec![(form.required.clone(), None)];
+            variants.extend((form.none.iter()).map(|none| (form.required.iter().map(pending).collect(), Some(none))));
+            for (required, none) in variants {
+                let mut add = |options: Option<&Variable>, body: &str| {
+                    let variables = declarations(required.iter().chain(options).chain(none));
+                    self.code.doc(self.method.doc.as_deref());
+                    self.code.method(&format!("default {result} {name}({variables})"), body);
+                };
+                add(form.options.as_ref(), &format!("{}{body}", form.prelude));
+                if let Some(options) = &form.options {
+                    let mut arguments = names(&required);
+                    arguments.push(format!("new {}()", options.java));
+                    arguments.extend(names(none));
+                    add(None, &format!("return {name}({});", arguments.join(", ")));
+                }
             }
         }
     }
@@ -157,11 +216,8 @@ impl<'a, 'd> Forms<'a, 'd> {
             .parameters
             .iter()
             .any(|one| one.kind == Type::TextOrBytes && !one.is_optional);
-        // A C method that declares no result may stream output too.
-        let may_download =
-            description.can_download(method) || (description.server == Server::C && method.result == Type::Any);
         let mut forms = Vec::new();
-        for (downloads, is_offered) in [(false, !method.sends_pieces), (true, may_download)] {
+        for (downloads, is_offered) in [(false, !method.sends_pieces), (true, may_download(description, method))] {
             if is_offered {
                 forms.push(self.form(place, downloads, false));
             }
@@ -174,14 +230,81 @@ impl<'a, 'd> Forms<'a, 'd> {
 
     fn form(&mut self, place: Place, downloads: bool, as_bytes: bool) -> Form {
         let method = self.method;
-        let mut scope = variables();
-        let own_names: Vec<_> = method
-            .parameters
-            .iter()
-            .map(|one| scope.take(&camel(&one.name)))
-            .collect();
-        let [output, options, control] = ["output", "options", "control"].map(|name| scope.take(name));
+        let listed = || method.parameters.iter().map(|one| one.name.as_str());
+        let (mut scope, mut setters) = (variables(), members(&["getMore", "getOption", "setMore", "setOption"]));
+        let own_names = scope
+            .take_all(listed(), camel)
+            .into_iter()
+            .zip(setters.take_all(listed(), camel));
+        let [output, options, control, none, call] =
+            ["output", "options", "control", "none", "call"].map(|name| scope.take(name));
+        let mut steps = self.first_steps(&options);
+        let (mut required, mut optional) = (Vec::new(), Vec::new());
+        for (index, (parameter, (name, setter))) in method.parameters.iter().zip(own_names).enumerate() {
+            let (java, pending, codec) = if method.upload() == Some(index) {
+                ("InputStream".to_owned(), None, self.spelling.codec(&Type::Any))
+            } else {
+                let is_bytes = as_bytes && parameter.kind == Type::TextOrBytes && !parameter.is_optional;
+                let kind = if is_bytes { &Type::Bytes } else { &parameter.kind };
+                (
+                    self.spelling.java(kind, place),
+                    self.spelling.pending(kind),
+                    self.spelling.codec(kind),
+                )
+            };
+            if parameter.is_optional {
+                steps.push(format!(".passIfSet({}, {options}, {codec})", quote(&parameter.name)));
+                optional.push(Optional {
+                    name: parameter.name.clone(),
+                    setter,
+                    java,
+                    pending,
+                });
+            } else {
+                steps.push(format!(".pass({}, {name}, {codec})", quote(&parameter.name)));
+                let pending = pending.unwrap_or_else(|| java.clone());
+                required.push(Variable { java, pending, name });
+            }
+        }
+        if downloads {
+            steps.push(format!(".into({output})"));
+            required.push(Variable::plain("OutputStream", output));
+        }
+        // A required parameter called `more` has no setter, so it leaves that name free.
+        let is_taken = optional.iter().any(|one| one.setter == "more");
+        let more = (method.takes_more).then(|| {
+            if is_taken {
+                setters.take("more")
+            } else {
+                "more".to_owned()
+            }
+        });
+        let takes_placeholders = !downloads && required.iter().any(|one| one.pending != one.java);
+        let (prelude, invocation) = chain(&steps, call);
+        Form {
+            required,
+            options: (self.optionals(optional, more, place)).map(|java| Variable::plain(&java, options)),
+            control: Variable::plain("Zhit.Control", control),
+            // Placeholders for text and for bytes have the same erasure, so their overloads must differ here.
+            none: takes_placeholders.then(|| Variable::plain(if as_bytes { "Void[]..." } else { "Void..." }, none)),
+            // Python does not declare the result that follows a download.
+            result: if downloads && !method.sends_pieces {
+                Type::Any
+            } else {
+                method.result.clone()
+            },
+            prelude,
+            invocation,
+        }
+    }
+
+    /// Returns the steps of the `Zhit.Invocation` that precede its arguments.
+    fn first_steps(&self, options: &str) -> Vec<String> {
+        let method = self.method;
         let mut steps = vec![format!("new Zhit.Invocation({})", quote(&method.name))];
+        if self.spelling.has_flags(&method.result) {
+            steps.push(".acceptMembers()".to_owned());
+        }
         if !method.guarded_names().is_empty() {
             steps.push(format!(".byPosition({})", quote_all(method.guarded_names())));
         }
@@ -192,70 +315,21 @@ impl<'a, 'd> Forms<'a, 'd> {
                 .collect();
             steps.push(format!(".more({options}{})", before.concat()));
         }
-        let (mut required, mut optional) = (Vec::new(), Vec::new());
-        for (index, (parameter, name)) in method.parameters.iter().zip(own_names).enumerate() {
-            let (java, codec) = if method.upload() == Some(index) {
-                ("InputStream".to_owned(), self.spelling.codec(&Type::Any))
-            } else {
-                let is_bytes = as_bytes && parameter.kind == Type::TextOrBytes && !parameter.is_optional;
-                let kind = if is_bytes { &Type::Bytes } else { &parameter.kind };
-                (self.spelling.java(kind, place), self.spelling.codec(kind))
-            };
-            if parameter.is_optional {
-                steps.push(format!(".passIfSet({}, {options}, {codec})", quote(&parameter.name)));
-                optional.push(Optional {
-                    name: parameter.name.clone(),
-                    java,
-                });
-            } else {
-                steps.push(format!(".pass({}, {name}, {codec})", quote(&parameter.name)));
-                required.push(Variable { java, name });
-            }
-        }
-        if downloads {
-            steps.push(format!(".into({output})"));
-            required.push(Variable {
-                java: "OutputStream".to_owned(),
-                name: output,
-            });
-        }
-        Form {
-            required,
-            options: self
-                .optionals(optional, place)
-                .map(|java| Variable { java, name: options }),
-            control: Variable {
-                java: "Zhit.Control".to_owned(),
-                name: control,
-            },
-            // Python does not declare the result that follows a download.
-            result: if downloads && !method.sends_pieces {
-                Type::Any
-            } else {
-                method.result.clone()
-            },
-            invocation: steps.join("\n"),
-        }
+        steps
     }
 
-    fn optionals(&mut self, parameters: Vec<Optional>, place: Place) -> Option<String> {
-        let Method {
-            name,
-            class,
-            takes_more,
-            ..
-        } = self.method;
-        let owner = self.spelling.owner(*class);
+    fn optionals(&mut self, parameters: Vec<Optional>, more: Option<String>, place: Place) -> Option<String> {
+        let owner = self.spelling.owner(self.method.class);
         let prefix = if place == Place::Later {
             owner.later.clone()
         } else {
             owner.direct.clone()
         };
         let wanted = Optionals {
-            method: name.clone(),
+            method: self.method.name.clone(),
             parameters,
-            takes_more: *takes_more,
+            more,
         };
-        (wanted.takes_more || !wanted.parameters.is_empty()).then(|| self.spelling.optionals(&prefix, wanted))
+        (wanted.more.is_some() || !wanted.parameters.is_empty()).then(|| self.spelling.optionals(&prefix, wanted))
     }
 }

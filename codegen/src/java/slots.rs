@@ -3,10 +3,10 @@
 //! A derived class may hide a method with one of other types, which Java does not allow. The new method then gets a
 //! separate name, such as `sizeInCircle`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::code::members;
-use crate::names::{camel, pascal};
+use crate::names::{Scope, camel, pascal};
 use crate::{Description, Method, Parameter, Type};
 
 /// A method, and its name in Java.
@@ -28,36 +28,40 @@ pub(super) struct Slots<'a> {
 impl<'a> Slots<'a> {
     pub(super) fn new(description: &'a Description) -> Self {
         let mut scope = members(&["of", "later"]);
-        let slot = |method: &'a Method| Slot {
-            name: scope.take(&camel(&method.name)),
-            method,
-        };
-        let of_server = description.methods.iter().map(slot).collect();
-        let restorers = description
-            .classes
-            .iter()
-            .map(|class| scope.take(&format!("restore{}", pascal(&class.name))));
+        let names = scope.take_all(description.methods.iter().map(|method| method.name.as_str()), camel);
+        let pairs = names.into_iter().zip(&description.methods);
+        let of_server = pairs.map(|(name, method)| Slot { name, method }).collect();
+        let classes = Scope::default().take_all(description.classes.iter().map(|class| class.name.as_str()), pascal);
+        let restorers = classes.iter().map(|class| scope.take(&format!("restore{class}")));
         let mut slots = Self {
             description,
             of_server,
             of_classes: Vec::new(),
             restorers: restorers.collect(),
         };
-        slots.name_methods_of_classes();
+        slots.name_methods_of_classes(&classes);
         slots
     }
 
-    fn name_methods_of_classes(&mut self) {
+    fn name_methods_of_classes(&mut self, classes: &[String]) {
         let description = self.description;
         let mut scope = members(&["of", "close", "saveHandle"]);
-        let mut usual = HashMap::new();
         let mut order: Vec<_> = (0..description.classes.len()).collect();
         order.sort_by_cached_key(|class| description.lineage(*class).len());
+        let mut seen = HashSet::new();
+        let all = order.iter().flat_map(|class| &description.classes[*class].methods);
+        let listed: Vec<_> = all
+            .map(|method| method.name.as_str())
+            .filter(|name| seen.insert(*name))
+            .collect();
+        let usual: HashMap<_, _> = listed
+            .iter()
+            .copied()
+            .zip(scope.take_all(listed.iter().copied(), camel))
+            .collect();
         for class in order {
             for method in &description.classes[class].methods {
-                let usual: &String = usual
-                    .entry(&method.name)
-                    .or_insert_with(|| scope.take(&camel(&method.name)));
+                let usual = &usual[method.name.as_str()];
                 let hidden = self
                     .of_classes
                     .iter()
@@ -65,13 +69,12 @@ impl<'a> Slots<'a> {
                 let found = std::iter::once(usual)
                     .chain(hidden.map(|(_, slot)| &slot.name))
                     .find(|name| self.fits(class, method, name));
-                let separate = || {
-                    scope.take(&format!(
-                        "{}In{}",
-                        camel(&method.name),
-                        pascal(&description.classes[class].name)
-                    ))
+                let stem = if *usual == method.name {
+                    usual.clone()
+                } else {
+                    camel(&method.name)
                 };
+                let separate = || scope.take(&format!("{stem}In{}", classes[class]));
                 let name = found.cloned().unwrap_or_else(separate);
                 self.of_classes.push((class, Slot { name, method }));
             }

@@ -3,12 +3,19 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::code::{quote, quote_all};
-use crate::names::{Scope, pascal, upper};
-use crate::options::java_type_names;
+use super::constants::{Constant, Constants};
+use crate::names::{Scope, pascal, upper, verbatim};
+use crate::options::{JAVA_KEYWORDS, java_type_names};
 use crate::{Description, Enum, Server, Type};
 
 /// A constructor has room for 254 parameters, and a `long` or `double` counts twice. Larger types become `Object`.
-const MAX_FIELDS: usize = 127;
+pub(super) const MAX_FIELDS: usize = 127;
+
+/// An enum's initialiser takes 16 bytes for each member, and a method has at most 65,535. Larger enums become `Object`.
+const MAX_MEMBERS: usize = 4090;
+
+/// Unlike keywords, these words may name anything but a type.
+const RESTRICTED: [&str; 4] = ["permits", "record", "sealed", "var"];
 
 /// A type's name is part of a file's name, which has at most 255 bytes.
 const MAX_NAME_CHARS: usize = 80;
@@ -21,6 +28,8 @@ pub(super) enum Place {
     Argument,
     /// An argument in `later`, where handles are placeholders.
     Later,
+    /// The value of a placeholder that is an argument, which may have a narrower type.
+    Pending,
 }
 
 /// The Java types of the server or of a class of handles.
@@ -29,6 +38,8 @@ pub(super) struct Owner {
     pub direct: String,
     pub later: String,
     pub stub: String,
+    /// The class that implements `later`.
+    pub planned: String,
 }
 
 /// The class for a method's optional arguments. Methods share it if all of this is equal.
@@ -36,13 +47,17 @@ pub(super) struct Owner {
 pub(super) struct Optionals {
     pub method: String,
     pub parameters: Vec<Optional>,
-    pub takes_more: bool,
+    /// The name of the setter for Python's `*args`.
+    pub more: Option<String>,
 }
 
 #[derive(PartialEq)]
 pub(super) struct Optional {
     pub name: String,
+    pub setter: String,
     pub java: String,
+    /// The type of a placeholder, unless `java` takes those too.
+    pub pending: Option<String>,
 }
 
 pub(super) struct Spelling<'a> {
@@ -58,11 +73,10 @@ pub(super) struct Spelling<'a> {
     /// The generic class for each number of items.
     pub tuples: BTreeMap<usize, String>,
     pub optionals: Vec<(String, Optionals)>,
-    constants: Scope,
+    constants: Constants,
     codecs: HashMap<Key, String>,
-    /// The declarations of the codecs, by rank. Each one initialises only from lower ranks, because a record needs
-    /// its fields' codecs only at its first use.
-    fields: BTreeMap<usize, Vec<String>>,
+    /// The records whose codecs have no value yet. They need their fields' codecs only at their first use.
+    unfinished: Vec<(usize, Constant)>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -74,25 +88,26 @@ enum Key {
 
 impl<'a> Spelling<'a> {
     pub(super) fn new(description: &'a Description, main: &str) -> Self {
-        let mut types = Scope::new(java_type_names()).ignoring_case();
+        let reserved = java_type_names().chain(JAVA_KEYWORDS.split(' ')).chain(RESTRICTED);
+        let mut types = Scope::new(reserved).ignoring_case();
         let main = types.take(main);
-        let mut take = |name: &str| types.take(&type_name(name));
-        let classes: Vec<_> = description.classes.iter().map(|one| take(&one.name)).collect();
-        let records = description
-            .records
-            .iter()
-            .map(|one| (one.fields.len() <= MAX_FIELDS).then(|| take(&one.name)))
-            .collect();
         let has_all_bits = |one: &Enum| !one.is_flags || one.members.iter().all(|member| member.number.is_some());
-        let enums = description
-            .enums
-            .iter()
-            .map(|one| has_all_bits(one).then(|| take(&one.name)))
-            .collect();
-        let errors = take("Errors");
+        let records = (description.records.iter()).map(|one| (one.fields.len() <= MAX_FIELDS).then_some(&one.name));
+        let enums = (description.enums.iter())
+            .map(|one| (one.members.len() <= MAX_MEMBERS && has_all_bits(one)).then_some(&one.name));
+        let classes = description.classes.iter().map(|one| &one.name);
+        let listed = classes.chain(records.clone().chain(enums.clone()).flatten());
+        let names = types.take_all_as(listed.map(String::as_str), type_name, |name| ascii(&verbatim(name)));
+        let constants = Constants::new(&names);
+        let mut names = names.into_iter();
+        let classes: Vec<_> = names.by_ref().take(description.classes.len()).collect();
+        let records = records.map(|one| one.and_then(|_| names.next())).collect();
+        let enums = enums.map(|one| one.and_then(|_| names.next())).collect();
+        let errors = types.take("Errors");
         let mut owner = |direct: String| Owner {
             later: types.take(&format!("Later{direct}")),
             stub: types.take(&format!("Remote{direct}")),
+            planned: types.take(&format!("Planned{direct}")),
             direct,
         };
         Self {
@@ -105,9 +120,9 @@ impl<'a> Spelling<'a> {
             types,
             tuples: BTreeMap::new(),
             optionals: Vec::new(),
-            constants: Scope::default(),
+            constants,
             codecs: HashMap::new(),
-            fields: BTreeMap::new(),
+            unfinished: Vec::new(),
         }
     }
 
@@ -115,8 +130,14 @@ impl<'a> Spelling<'a> {
         class.map_or(&self.server, |index| &self.classes[index])
     }
 
-    pub(super) fn codec_fields(&self) -> impl Iterator<Item = &String> {
-        self.fields.values().flatten()
+    /// Returns the codecs, after all code that uses them has been written.
+    pub(super) fn finish_codecs(&mut self) -> &Constants {
+        while let Some((index, constant)) = self.unfinished.pop() {
+            let java = self.records[index].clone().unwrap_or_default();
+            let value = self.create(&Type::Record(index), &java);
+            self.constants.define(constant, &value);
+        }
+        &self.constants
     }
 
     /// Returns the name of the class for these optional arguments. If the usual one is taken, it starts with `owner`.
@@ -210,7 +231,24 @@ impl<'a> Spelling<'a> {
 
     fn generic(&mut self, name: &str, kind: &Type, place: Place) -> String {
         let parts: Vec<_> = kind.parts().into_iter().map(|part| self.boxed(part, place)).collect();
-        format!("{name}<{}>", parts.join(", "))
+        if place == Place::Pending {
+            format!("{name}<? extends {}>", parts.join(", ? extends "))
+        } else {
+            format!("{name}<{}>", parts.join(", "))
+        }
+    }
+
+    /// Returns the type of a placeholder for this type, or `None` if its type in `later` already takes those.
+    pub(super) fn pending(&mut self, kind: &Type) -> Option<String> {
+        let java = self.boxed(kind, Place::Pending);
+        (java != "Object" && !matches!(kind.required(), Type::Handle(_)))
+            .then(|| format!("Zhit.Pending<? extends {java}>"))
+    }
+
+    /// Whether a value of this type may contain flags that arrive as a `Set`.
+    pub(super) fn has_flags(&self, kind: &Type) -> bool {
+        let is_flags = |index: usize| self.description.enums[index].is_flags && self.enums[index].is_some();
+        (self.description).contains(kind, |part| matches!(part, Type::Enum(index) if is_flags(*index)))
     }
 
     /// Returns a constant of the type `Zhit.Codec`.
@@ -264,16 +302,23 @@ impl<'a> Spelling<'a> {
         if let Some(known) = self.codecs.get(&key) {
             return known.clone();
         }
-        let rank = match &key {
-            Key::Members(_) => 0,
-            Key::Value(kind) => height(kind),
+        let name = upper(&type_name(hint));
+        let path = if let Key::Value(Type::Record(index)) = key {
+            let bytes = 16 * self.description.records[index].fields.len();
+            let (path, constant) = self.constants.declare(&name, declared, bytes, &mut self.types);
+            self.unfinished.push((index, constant));
+            path
+        } else {
+            // The codecs of its parts must be declared first. A character of its value takes at most two bytes.
+            let value = create(self);
+            let (path, constant) = self
+                .constants
+                .declare(&name, declared, 2 * value.len(), &mut self.types);
+            self.constants.define(constant, &value);
+            path
         };
-        // The suffix keeps the constant from hiding a type with the same name.
-        let name = self.constants.take(&format!("{}_TYPE", upper(&type_name(hint))));
-        self.codecs.insert(key, format!("Impl.{name}"));
-        let field = format!("private static final {declared} {name} = {};", create(self));
-        self.fields.entry(rank).or_default().push(field);
-        format!("Impl.{name}")
+        self.codecs.insert(key, path.clone());
+        path
     }
 
     fn create(&mut self, kind: &Type, java: &str) -> String {
@@ -332,10 +377,6 @@ impl<'a> Spelling<'a> {
     }
 }
 
-fn height(kind: &Type) -> usize {
-    1 + kind.parts().into_iter().map(height).max().unwrap_or_default()
-}
-
 /// Returns the class of a primitive type, or any other type unchanged.
 pub(super) fn boxed(java: &str) -> String {
     match java {
@@ -345,8 +386,12 @@ pub(super) fn boxed(java: &str) -> String {
     }
 }
 
-/// Types get ASCII names, because javac cannot create other files in the POSIX locale.
 fn type_name(name: &str) -> String {
+    ascii(&pascal(name))
+}
+
+/// Types get ASCII names, because javac cannot create other files in the POSIX locale.
+fn ascii(name: &str) -> String {
     let spell = |letter: char| {
         if letter.is_ascii() {
             letter.to_string()
@@ -354,7 +399,7 @@ fn type_name(name: &str) -> String {
             format!("U{:04x}", u32::from(letter))
         }
     };
-    let mut ascii: String = pascal(name).chars().map(spell).collect();
+    let mut ascii: String = name.chars().map(spell).collect();
     ascii.truncate(MAX_NAME_CHARS);
     ascii
 }

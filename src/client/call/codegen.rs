@@ -34,7 +34,7 @@ impl Codegen {
         let types = serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))?;
         let description = Description::parse(&types)?;
         Ok(Bytes::from(match self.language {
-            Language::Java => zhit_codegen::java(&description, &self.options),
+            Language::Java => zhit_codegen::java(&description, &self.options)?,
             Language::TypeScript => zhit_codegen::typescript(&description, &self.options),
         }))
     }

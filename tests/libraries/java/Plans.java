@@ -32,6 +32,7 @@ final class Plans {
                 var put = cart.call("put", item, Zhit.named("like", cart), Zhit.names("item"));
                 item[0] = 's';
                 assert missing(put).contains("no reply yet");
+                assert Retries.thrown(IllegalStateException.class, () -> cart.call("note", "put " + put)).getMessage().contains("as text");
                 return List.of(cart, put);
             }, 5);
             String open = "{\"do\":\"open\",\"args\":[5]}\n";
@@ -40,6 +41,7 @@ final class Plans {
                     + "\"kwargs\":{\"like\":{\"$\":\"result\",\"v\":1}},\"names\":[\"item\"],\"buffers\":[3]}\ntea";
             String line = "{\"do\":\"all\",\"buffers\":[" + open.length() + "," + cart.length() + "," + put.length() + "]}\n";
             assert mock.request().equals(line + open + cart + put) : mock.request();
+            assert results.get(1).toString().endsWith("the result of put");
             assert results.get(1).get(byte[].class)[1] == 'k';
             Retries.thrown(ClassCastException.class, () -> results.get(1).get(int.class));
             Retries.thrown(IllegalStateException.class, () -> results.get(0).call("put"));

@@ -43,6 +43,25 @@ class Caller {
     }
 }
 """
+LARGE = """
+import dataclasses, enum
+Language = enum.Enum("Language", [f"L{number}" for number in range(4090)])
+Row = dataclasses.make_dataclass("Row", [("language", Language)])
+rows = [dataclasses.make_dataclass(f"Row{number}", [(f"f{field}", list[Row] | None) for field in range(127)]) for number in range(70)]
+Table = dataclasses.make_dataclass("Table", [("row", Row), *((f"f{number}", row | None, None) for number, row in enumerate(rows))])
+Row.__module__ = Table.__module__ = __name__
+class Large:
+    def table(self) -> Table: return Table(Row(Language.L4089))
+    def wide(self, PARAMETERS) -> None: ...
+""".replace("PARAMETERS", ", ".join(f"p{number}: {'str' if number < 252 else 'int = 0'}" for number in range(2000)))
+LARGE_CALLER = """
+class Caller {
+    public static void main(String[] words) throws Exception {
+        var table = Large.later(Zhit.builder(words[0]), large -> large.table()).get();
+        System.out.print(java.util.Arrays.asList(table.row().language(), table.f0()));
+    }
+}
+"""
 
 
 def python(name):
@@ -87,7 +106,9 @@ def test_the_servers_of_the_conformance_suite_can_be_called(site, servers, java,
     site.run(*java, "NativeCaller", check, serve(site, servers[name]))
 
 
-@pytest.mark.parametrize(("name", "check"), [("Classes", "classes"), ("Classes", "values"), ("Tables", "records"), ("Plain", "table")])
+@pytest.mark.parametrize(
+    ("name", "check"), [("Classes", "classes"), ("Classes", "values"), ("Classes", "later"), ("Tables", "records"), ("Plain", "table")]
+)
 def test_a_native_server_gets_and_returns_its_own_types(site, servers, java, name, check):
     site.run(*java, "NativeCaller", check, serve(site, servers[name]))
 
@@ -95,6 +116,26 @@ def test_a_native_server_gets_and_returns_its_own_types(site, servers, java, nam
 def test_awkward_names_stay_text(site, servers, sources, java):
     assert sources["Awkward.java"].isascii()
     site.run(*java, "AwkwardCaller", serve(site, servers["Awkward"]))
+
+
+def test_doc_strings_stay_text(sources):
+    source = sources["Awkward.java"]
+    assert " * Ends *&#47; a comment, **&#47; twice &#92;u002a/ and &#92;uZZZZ, in C:&#92;users.\n" in source
+    assert " * &#64;deprecated {&#64;link Missing} &lt;script&gt; &amp; &lt;/pre&gt;\n" in source
+    assert "/** Is U+202EreversedU+000DU+0000. */\n    default String size(" in source
+
+
+def test_a_method_with_too_many_parameters_is_refused(site):
+    site.write("wide.py", f"class Wide:\n    def fill(self, {', '.join(f'p{number}' for number in range(300))}): ...\n")
+    site.run("zhit", "client", "--methods", "--format", "java", "--interface", "Wide", "--local", "--", *python("wide:Wide"), code=1)
+    assert 'cannot generate Java for "fill": its required parameters take 300 slots' in site.log("run")
+
+
+@pytest.mark.release
+def test_types_near_the_limits_of_the_jvm_compile_and_load(site):
+    site.write("large.py", LARGE)
+    java = fixtures.strict_java({"Large.java": generated_java(site, "Large", *python("large:Large")), "Caller.java": LARGE_CALLER})
+    assert site.run(*java, "Caller", serve(site, python("large:Large"))) == "[L4089, null]"
 
 
 def test_a_fake_overrides_one_method_for_all_overloads(site, java):

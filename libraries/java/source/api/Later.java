@@ -18,8 +18,8 @@ public interface LaterWork<T, E extends Exception> {
 }
 
 /**
- * A placeholder for the result of a call in {@link Builder#later}, or for the instance. Within its block, you can call it or pass it like
- * the {@link Handle} that its call will return.
+ * A placeholder for the result of a call in {@link Builder#later}, or for the instance. Within its block, you can pass it to later calls,
+ * even inside a list or a map, and call it if its result will be a {@link Handle}.
  */
 public static final class Later {
     private final Plan plan;
@@ -42,7 +42,7 @@ public static final class Later {
      * @throws IllegalStateException if the block has ended
      */
     public Later call(String method, Object... args) {
-        return plan.call(index, Objects.requireNonNull(method, "method"), args);
+        return plan.call(index, Objects.requireNonNull(method, "method"), args, false);
     }
 
     /**
@@ -67,14 +67,23 @@ public static final class Later {
         return plan.result(index, source, Objects.requireNonNull(type, "type"));
     }
 
+    /** Throws {@link IllegalStateException} within the block, where the text would be mistaken for the result. */
     @Override
     public String toString() {
+        if (!plan.isSealed()) {
+            throw new IllegalStateException("cannot use " + describe() + " as text: its block has not run yet; "
+                    + "pass the placeholder itself to a call, or read the result after the block");
+        }
+        return describe();
+    }
+
+    private String describe() {
         return index == 0 ? "the placeholder for the instance" : "the placeholder for the result of " + source;
     }
 
     private int indexFor(Object user) {
         if (user != plan) {
-            throw new IllegalArgumentException(this + " works only in its block; pass the result of its get");
+            throw new IllegalArgumentException(describe() + " works only in its block; pass the result of its get");
         } else if (index == 0) {
             throw new IllegalArgumentException("the instance is not a handle; pass the result of a call");
         }

@@ -6,6 +6,7 @@ private final class Call {
     private Into into;
     private Control control;
     private boolean asksForEnding;
+    private boolean acceptsMembers; // Whether flags arrive with the names of their members.
 
     Call(String action, Long object) {
         isOpen = action.equals("open");
@@ -51,6 +52,11 @@ private final class Call {
         return this;
     }
 
+    Call acceptMembers(boolean accepts) {
+        acceptsMembers = accepts;
+        return this;
+    }
+
     Call batch(int items) {
         encoder.key("batch").value(items, 0);
         return this;
@@ -82,11 +88,14 @@ private final class Call {
     private Reply run(Class<?> type) throws IOException {
         Reply reply = send(type);
         reply.decode(Zhit.this);
+        if (acceptsMembers) {
+            reply.references.forEach(Reference::acceptMembers);
+        }
         return reply;
     }
 
     Reply send(Class<?> type) throws IOException {
-        encoder.key("accept").line.append(into == null ? "[\"ndarray\",\"columns\"]" : "[\"ndarray\",\"columns\",\"pieces\"]");
+        encoder.accept(into != null, acceptsMembers);
         List<Long> numbers = new ArrayList<>();
         for (Long number = released.poll(); number != null; number = released.poll()) {
             numbers.add(number);

@@ -32,6 +32,10 @@ private static final class Encoder {
         }
     }
 
+    void accept(boolean pieces, boolean members) {
+        key("accept").line.append("[\"ndarray\",\"columns\"").append(pieces ? ",\"pieces\"" : "").append(members ? ",\"members\"]" : "]");
+    }
+
     /** Writes nothing and returns false if the kind of server is unknown, and the form of an argument depends on it. */
     boolean arguments(Arguments arguments, Server kind) {
         int start = line.length();
@@ -130,6 +134,8 @@ private static final class Encoder {
             marker("result").line.append(((Later) value).indexFor(owner)).append('}');
         } else if (value instanceof Sendable) {
             value(((Sendable) value).toZhit(), depth);
+        } else if (value instanceof Pending) {
+            value(((Pending<?>) value).get(), depth + 1);
         } else if (value instanceof Enum) {
             text(((Enum<?>) value).name());
         } else if (RecordType.of(value.getClass()) != null) {

@@ -1,5 +1,5 @@
 /** The calls of one block of {@link Builder#later}, which travel as the request `all`, and their results. Its lock guards it. */
-private static final class Plan {
+private static class Plan {
     // Servers with an older library still run (docs/compatibility.md), but they refuse `all`.
     private static final String OUTDATED =
             "cannot run later: the server does not know the request `all`; upgrade its library to zhit 0.18.0 or newer";
@@ -20,7 +20,7 @@ private static final class Plan {
     }
 
     /** Adds a call on the result of an earlier one, or on the instance if `target` is 0. */
-    synchronized Later call(int target, String method, Object[] args) {
+    synchronized Later call(int target, String method, Object[] args, boolean acceptsMembers) {
         if (isSealed) {
             throw new IllegalStateException("cannot call " + method + ": its block has ended; move the call into the block");
         }
@@ -29,7 +29,7 @@ private static final class Plan {
         if (target > 0) {
             encoder.key("of").line.append(target);
         }
-        encoder.key("accept").line.append("[\"ndarray\",\"columns\"]");
+        encoder.accept(false, acceptsMembers);
         add(encoder, new Arguments(method, args));
         return new Later(this, sizes.size() - 1, method);
     }
@@ -56,6 +56,10 @@ private static final class Plan {
 
     synchronized void seal() {
         isSealed = true;
+    }
+
+    synchronized boolean isSealed() {
+        return isSealed;
     }
 
     /** Sends the calls of a sealed plan, ends the Hit, and throws the first error. */
@@ -94,6 +98,11 @@ private static final class Plan {
         attempted = count;
     }
 
+    synchronized void setAnswered(int count) {
+        isAnswered = true;
+        attempted = count;
+    }
+
     private synchronized void take(Zhit hit, Reply reply) throws IOException {
         Raised closeError = decode(hit, reply);
         List<Reply> replies = reply.replies;
@@ -113,8 +122,7 @@ private static final class Plan {
         if (callError == null && closeError == null && replies.size() < sizes.size()) {
             throw invalid("it has no error, and only " + replies.size() + " of " + sizes.size() + " results");
         }
-        isAnswered = true;
-        attempted = replies.size();
+        setAnswered(replies.size());
         results = callError == null ? replies : replies.subList(0, attempted - 1);
         if (callError != null && closeError != null) {
             callError.addSuppressed(closeError);

@@ -3,6 +3,7 @@ private final class Reference {
     private final long number;
     private final String kind;
     private final AtomicBoolean isReleased = new AtomicBoolean();
+    private volatile boolean acceptsMembers; // A generator's items have the form that its call asked for.
 
     Reference(long number, String kind) {
         this.number = number;
@@ -11,7 +12,11 @@ private final class Reference {
     }
 
     Call begin(String action) {
-        return new Call(action, numberFor(Zhit.this));
+        return new Call(action, numberFor(Zhit.this)).acceptMembers(acceptsMembers && action.equals("next"));
+    }
+
+    void acceptMembers() {
+        acceptsMembers = true;
     }
 
     long numberFor(Object user) {

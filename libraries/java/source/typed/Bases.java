@@ -32,9 +32,34 @@ public abstract static class Stub implements Remote, Sendable {
     }
 }
 
+/** For generated code: the base of a typed placeholder for a handle or the instance. */
+public abstract static class Planned implements Placeholder {
+    private final Later later;
+
+    /**
+     * Wraps a placeholder.
+     *
+     * @param call supplies the {@link Later}
+     */
+    protected Planned(Sendable call) {
+        later = (Later) call.toZhit();
+    }
+
+    @Override
+    public Object toZhit() {
+        return later;
+    }
+
+    @Override
+    public String toString() {
+        return later.toString();
+    }
+}
+
 /** For generated code: the base of a record or tuple. Two are equal if their fields are, and arrays are compared by content. */
 public abstract static class Struct implements Sendable {
     private final Layout<?> layout;
+    private Object origin; // The result that it was read from, if that has more fields or another class. Equality ignores it.
 
     /**
      * Creates a record or tuple.
@@ -54,11 +79,11 @@ public abstract static class Struct implements Sendable {
 
     @Override
     public Object toZhit() {
-        return layout == null ? new Tuple(Arrays.asList(fieldValues())) : layout.pack(fieldValues());
+        return layout == null ? new Tuple(Arrays.asList(fieldValues())) : layout.pack(fieldValues(), origin);
     }
 
     private void writeTo(Encoder encoder, int depth) {
-        if (layout != null && layout.isPlain) {
+        if (layout != null && layout.isPlain && origin == null) {
             layout.writePlainly(encoder, fieldValues(), depth);
         } else {
             encoder.value(toZhit(), depth);
@@ -114,7 +139,8 @@ public abstract static class Optionals {
      */
     @SuppressWarnings("unchecked") // The generated getter and setter have the same type.
     protected final <T> T getOption(String name) {
-        return (T) values.get(name);
+        Object value = values.get(name);
+        return (T) (value instanceof Pending ? ((Pending<?>) value).get() : value);
     }
 
     /**

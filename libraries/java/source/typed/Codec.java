@@ -168,7 +168,7 @@ public static class Codec<T> {
      * @return the codec
      */
     public final Codec<Set<T>> set() {
-        return new Codec<>(wantedAround(), value -> new LinkedHashSet<>(readAll(value)),
+        return new Codec<>(wantedAround(), value -> Containers.toSet(readAll(value)),
                 writer == null ? null : value -> Containers.writeAll(value, this, new LinkedHashSet<>()));
     }
 
@@ -194,6 +194,16 @@ public static class Codec<T> {
         } catch (ClassCastException error) {
             throw new ClassCastException("cannot convert the value: " + error.getMessage());
         }
+    }
+
+    /**
+     * Gives a placeholder for a handle this type.
+     *
+     * @param placeholder the placeholder
+     * @return the same as a {@link Pending}
+     */
+    public final Pending<T> pending(Sendable placeholder) {
+        return new PendingValue<>((Later) placeholder.toZhit(), this);
     }
 
     private T result(Object value, String source) {
@@ -240,7 +250,12 @@ public static class Codec<T> {
     }
 
     private Object send(Object value) {
-        return value == null || writer == null ? value : writer.apply(value);
+        if (value == null || writer == null || value instanceof PendingValue) {
+            return value;
+        } else if (value instanceof Pending) {
+            return send(value instanceof Composed ? ((Composed<?>) value).content : ((Pending<?>) value).get());
+        }
+        return writer.apply(value);
     }
 
     private Class<?> wantedAround() {

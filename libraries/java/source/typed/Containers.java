@@ -27,6 +27,15 @@ private static final class Containers {
         return map;
     }
 
+    /** Records that differ only in the fields of a subclass are equal in Java. */
+    static <T> Set<T> toSet(List<T> items) {
+        Set<T> set = new LinkedHashSet<>(items);
+        if (set.size() < items.size()) {
+            throw new ClassCastException("two of its items are equal in Java");
+        }
+        return set;
+    }
+
     static Object writeMap(Object value, Codec<?> keys, Codec<?> values) {
         Map<Object, Object> map = new LinkedHashMap<>();
         ((Map<?, ?>) value).forEach((key, item) -> map.put(keys.send(key), values.send(item)));

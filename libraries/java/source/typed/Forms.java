@@ -35,6 +35,9 @@ private static final class Forms {
     }
 
     static Object writeUnsigned(Object bytes) {
+        if (!(bytes instanceof byte[])) {
+            return bytes; // A list of placeholders.
+        }
         return new Value("ndarray", bytes, Map.of("dtype", "|u1", "shape", List.of(((byte[]) bytes).length)));
     }
 

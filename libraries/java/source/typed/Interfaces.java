@@ -9,6 +9,14 @@ public interface Sendable {
     Object toZhit();
 }
 
+/** The base of each generated interface for {@code later}. */
+public interface Placeholder extends Sendable {
+    @Override
+    default Object toZhit() {
+        throw new UnsupportedOperationException("cannot send " + getClass().getName() + ": it is a fake; pass the result of a call");
+    }
+}
+
 /** The base of each generated interface for handles. A fake inherits both methods. */
 public interface Remote extends AutoCloseable {
     /** Lets the server drop the object, like {@link Handle#close}. */
@@ -40,7 +48,7 @@ public interface Items<T> extends Iterable<T>, AutoCloseable {
 }
 
 /**
- * A typed {@link Later}.
+ * A typed {@link Later}. A generated method that takes one as an argument takes all its required arguments in this form.
  *
  * @param <T> the type of the result
  */
@@ -52,6 +60,62 @@ public interface Pending<T> {
      * @return the result
      */
     T get();
+
+    /**
+     * Changes the type, for an argument that the server declares differently. The value is sent as it is.
+     *
+     * @param <U> the new type
+     * @param type its class, such as {@code Long.class} or {@code List.class}
+     * @return a placeholder whose {@code get} converts like {@link Later#get(Class)}
+     */
+    default <U> Pending<U> as(Class<? super U> type) {
+        return new Composed<>(this, type);
+    }
+
+    /**
+     * Wraps a value that you already have.
+     *
+     * @param <T> its type
+     * @param value the value, which may be null
+     * @return an argument to pass beside placeholders
+     */
+    static <T> Pending<T> of(T value) {
+        return () -> value;
+    }
+
+    /**
+     * Combines placeholders into a list.
+     *
+     * @param <T> the type of the items
+     * @param items the placeholders
+     * @return a placeholder for the list
+     */
+    static <T> Pending<List<T>> list(Collection<? extends Pending<? extends T>> items) {
+        return new Composed<>(new ArrayList<>(items), Object.class);
+    }
+
+    /**
+     * Combines placeholders into a set.
+     *
+     * @param <T> the type of the items
+     * @param items the placeholders
+     * @return a placeholder for the set
+     */
+    static <T> Pending<Set<T>> set(Collection<? extends Pending<? extends T>> items) {
+        return new Composed<>(new LinkedHashSet<>(items), Object.class);
+    }
+
+    /**
+     * Combines placeholders into a map.
+     *
+     * @param <K> the type of the keys
+     * @param <V> the type of the values
+     * @param entries the placeholders for both
+     * @return a placeholder for the map
+     */
+    static <K, V> Pending<Map<K, V>> map(Map<? extends Pending<? extends K>, ? extends Pending<? extends V>> entries) {
+        return new Composed<>(new LinkedHashMap<>(entries), Object.class);
+    }
 }
 
 /**

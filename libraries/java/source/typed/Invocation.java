@@ -6,6 +6,8 @@ public static final class Invocation {
     private List<Object> more = List.of();
     private int count; // The parameters so far, including omitted ones.
     private String gap; // A positional parameter that was omitted.
+    private boolean acceptsMembers;
+    private Rehearsal.Step faked; // Null outside `later`.
 
     /**
      * Begins a call.
@@ -26,6 +28,66 @@ public static final class Invocation {
     public static UnsupportedOperationException unimplemented(Object fake, String method) {
         return new UnsupportedOperationException("cannot call " + method + ": " + fake.getClass().getName()
                 + " does not implement it; override it");
+    }
+
+    /**
+     * Runs a block of {@code later} against a fake.
+     *
+     * @param <T> the type of the block's result
+     * @param <E> its checked exception
+     * @param fake implements the main interface
+     * @param work the block
+     * @return its result
+     * @throws E if the block throws it
+     * @throws IOException if the block or one of the fake's methods throws it
+     */
+    public static <T, E extends Exception> T rehearse(Object fake, LaterWork<T, E> work) throws E, IOException {
+        var plan = new Rehearsal(Objects.requireNonNull(fake, "fake"));
+        try {
+            T result = work.run(new Later(plan, 0, "open"));
+            plan.seal();
+            plan.play();
+            return result;
+        } catch (Throwable error) {
+            plan.fail(error);
+            throw error;
+        }
+    }
+
+    /**
+     * Combines placeholders into a record or tuple.
+     *
+     * @param <T> its type
+     * @param type its class
+     * @param layout the codec of a record, or null for a tuple
+     * @param fields a placeholder for each field
+     * @return the placeholder for the whole
+     */
+    public static <T> Pending<T> draft(Class<? super T> type, Codec<?> layout, Object... fields) {
+        return new Composed<>(new Draft(type, layout, fields), Object.class);
+    }
+
+    /**
+     * Asks for the names of the flags in the result.
+     *
+     * @return this call
+     */
+    public Invocation acceptMembers() {
+        acceptsMembers = true;
+        return this;
+    }
+
+    /**
+     * Names the method that a fake runs for this call in {@code later}.
+     *
+     * @param owner the interface that declares it
+     * @param name its name in Java
+     * @param arguments those of its main overload, which may contain placeholders
+     * @return this call
+     */
+    public Invocation fakedBy(Class<?> owner, String name, Object... arguments) {
+        faked = new Rehearsal.Step(owner, name, Arrays.asList(arguments));
+        return this;
     }
 
     /**
@@ -129,7 +191,7 @@ public static final class Invocation {
         if (control != null) {
             args.add(control);
         }
-        return call.request(result.wanted, method, finish()).value(result, method);
+        return call.acceptMembers(acceptsMembers).request(result.wanted, method, finish()).value(result, method);
     }
 
     /**
@@ -139,7 +201,7 @@ public static final class Invocation {
      * @return the placeholder for the handle
      */
     public Sendable plan(Sendable target) {
-        Later later = ((Later) target.toZhit()).call(method, finish());
+        Later later = addTo(target);
         return () -> later;
     }
 
@@ -152,7 +214,20 @@ public static final class Invocation {
      * @return the placeholder for the result
      */
     public <T> Pending<T> plan(Sendable target, Codec<T> result) {
-        return new PendingValue<>(((Later) target.toZhit()).call(method, finish()), result);
+        return new PendingValue<>(addTo(target), result);
+    }
+
+    private Later addTo(Sendable target) {
+        Later object;
+        try {
+            object = (Later) target.toZhit();
+        } catch (UnsupportedOperationException isFake) {
+            throw unimplemented(target, faked == null ? method : faked.name);
+        }
+        if (object.plan instanceof Rehearsal) {
+            return ((Rehearsal) object.plan).call(object.index, method, finish(), faked);
+        }
+        return object.plan.call(object.index, method, finish(), acceptsMembers);
     }
 
     private Object[] finish() {
@@ -171,31 +246,5 @@ public static final class Invocation {
                     + " is not set, but a later positional argument is; set it too");
         }
         return positional;
-    }
-}
-
-/** A placeholder. A method without annotations may return a handle, so it can also be an argument. */
-private static final class PendingValue<T> implements Pending<T>, Sendable {
-    private final Later later;
-    private final Codec<T> codec;
-
-    PendingValue(Later later, Codec<T> codec) {
-        this.later = later;
-        this.codec = codec;
-    }
-
-    @Override
-    public T get() {
-        return codec.result(later.get(), later.source);
-    }
-
-    @Override
-    public Object toZhit() {
-        return later;
-    }
-
-    @Override
-    public String toString() {
-        return later.toString();
     }
 }

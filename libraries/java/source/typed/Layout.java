@@ -55,13 +55,18 @@ private static final class Layout<T> extends Codec<T> {
             }
             fields.values[i] = codecs[i].readPart(field, names.get(i));
         }
-        return create.apply(fields);
+        T record = create.apply(fields);
+        if (map.size() > codecs.length || isMarked && !details.equals(((Value) value).details)) {
+            ((Struct) record).origin = value;
+        }
+        return record;
     }
 
     /** Reads columns without building a map for each row. */
     @Override
     List<T> readAll(Object value) {
-        if (!(value instanceof Columns) || !((Columns) value).byName.keySet().containsAll(names)) {
+        if (!(value instanceof Columns) || ((Columns) value).byName.size() != names.size()
+                || !((Columns) value).byName.keySet().containsAll(names)) {
             return super.readAll(value);
         }
         var columns = (Columns) value;
@@ -82,11 +87,19 @@ private static final class Layout<T> extends Codec<T> {
         return records;
     }
 
-    Object pack(Object[] values) {
+    /** Keeps the class and the further fields of `origin`, which may be null. */
+    Object pack(Object[] values, Object origin) {
         Codec<?>[] codecs = codecs();
-        Map<String, Object> fields = new LinkedHashMap<>();
+        Value marked = origin instanceof Value ? (Value) origin : null;
+        Map<Object, Object> fields = new LinkedHashMap<>();
+        if (origin != null) {
+            fields.putAll((Map<?, ?>) (marked == null ? origin : marked.content));
+        }
         for (int i = 0; i < codecs.length; i++) {
             fields.put(names.get(i), codecs[i].send(values[i]));
+        }
+        if (marked != null) {
+            return new Value(marked.type, fields, marked.details);
         }
         return marker == null ? fields : new Value(marker, fields, details);
     }

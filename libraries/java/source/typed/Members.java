@@ -44,9 +44,8 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
         List<T> smallestFirst = new ArrayList<>(constants);
         smallestFirst.sort(Comparator.comparingInt(constant -> Long.bitCount(bits[constant.ordinal()])));
         // A C server takes a list of names, which stays correct if it renumbers them.
-        return new Codec<>(Object.class, value -> readFlags(value, bits, smallestFirst), pythonClass == null ? null : value -> {
-            return marked(((Set<?>) value).stream().mapToLong(member -> bits[((Enum<?>) member).ordinal()]).reduce(0, (a, b) -> a | b));
-        });
+        return new Codec<>(Object.class, value -> split(readBits(value, bits), bits, smallestFirst),
+                pythonClass == null ? null : value -> writeFlags((Set<?>) value, bits, smallestFirst));
     }
 
     @Override
@@ -58,8 +57,7 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
         return constant;
     }
 
-    private Set<T> readFlags(Object value, long[] bits, List<T> smallestFirst) {
-        long all = content(value) instanceof String ? bits[readOther(value).ordinal()] : (Long) Converter.to(long.class, content(value));
+    private Set<T> split(long all, long[] bits, List<T> smallestFirst) {
         long rest = all;
         Set<T> members = new TreeSet<>();
         for (T constant : smallestFirst) {
@@ -73,6 +71,39 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
             throw new ClassCastException("the flags have no member for the bits 0x" + Long.toHexString(rest));
         }
         return members;
+    }
+
+    /** A server may name members that this code lacks, such as a new alias, as long as the known ones cover their bits. */
+    private long readBits(Object value, long[] bits) {
+        Object content = content(value);
+        Object listed = Converter.isMarker(value, "enum") ? ((Value) value).details.get("members") : null;
+        if (listed == null) { // The server, or generated code, may be older than this key.
+            return content instanceof String ? bits[readOther(value).ordinal()] : (Long) Converter.to(long.class, content);
+        }
+        List<?> pairs = Converter.items(listed, List.class);
+        long all = content instanceof String ? 0 : (Long) Converter.to(long.class, content);
+        long known = 0;
+        for (int i = 0; i + 1 < pairs.size(); i += 2) {
+            T constant = byName.get(pairs.get(i));
+            long number = (Long) Converter.to(long.class, pairs.get(i + 1));
+            if (constant != null && bits[constant.ordinal()] != number) {
+                throw new ClassCastException("the flag " + pairs.get(i) + " is " + number + " instead of " + bits[constant.ordinal()]);
+            }
+            all |= number;
+            known |= constant == null ? 0 : number;
+        }
+        if (all != known) {
+            throw new ClassCastException("the flags have no member for the bits 0x" + Long.toHexString(all & ~known) + " of " + pairs);
+        }
+        return all;
+    }
+
+    /** Names the smallest members, because one such as ALL grows when the server appends a flag. */
+    private Object writeFlags(Set<?> flags, long[] bits, List<T> smallestFirst) {
+        long all = ((Set<?>) Copies.resolve(flags)).stream().mapToLong(flag -> bits[((Enum<?>) flag).ordinal()]).reduce(0, (a, b) -> a | b);
+        List<Object> members = new ArrayList<>();
+        split(all, bits, smallestFirst).forEach(flag -> members.addAll(List.of(names.get(flag.ordinal()), bits[flag.ordinal()])));
+        return new Value("enum", all, new TreeMap<>(Map.of("class", pythonClass, "members", members)));
     }
 
     private Object marked(Object content) {

@@ -1,5 +1,6 @@
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 
 /** Calls awkward.py: java AwkwardCaller ADDRESS. */
 final class AwkwardCaller {
@@ -13,7 +14,12 @@ final class AwkwardCaller {
             Checks.equal(server.members(), List.of(Awkward.Odd.values()));
             Checks.equal(server.names(server.members()).subList(0, TEXTS.size()), TEXTS);
             Checks.equal(server.isIntact(server.fields()), true);
-            Checks.equal(List.of(server.fields().wordCount(), server.fields().wordCount2()), List.of("word_count", "wordCount"));
+            Checks.equal(List.of(server.fields().word_count(), server.fields().wordCount()), List.of("word_count", "wordCount"));
+            Checks.equal(List.of(server.word_count(), server.wordCount()), List.of("word_count", "wordCount"));
+            Checks.equal(List.of(server.size(Awkward.Size.MB), server.size(Awkward.Size.Mb)), List.of("MB", "Mb"));
+            Checks.equal(Awkward.AB.of((Zhit.Handle) server.all().get(9)) instanceof Awkward.Ab, false);
+            var huge = new Zhit.Value("enum", "L4999", Map.of("class", "awkward:Huge"));
+            Checks.equal(server.huge(huge), huge);
             Checks.equal(List.of(server.class_(), server.toString_(), server.of_(), server.größe()), List.of("class", "to_string", "of", "größe"));
             Checks.equal(server.parameters("a", "b", "c", "d", "e", "f", new Awkward.ParametersOptions().equals_("g").more("h")), "abcdefgh");
             Checks.equal(((Zhit.Value) server.wide(Awkward.A.A)).type, "namedtuple");

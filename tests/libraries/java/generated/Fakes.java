@@ -1,4 +1,5 @@
 import java.io.IOException;
+import java.util.ArrayList;
 import java.util.List;
 
 /** Implements generated interfaces without a server. */
@@ -22,5 +23,51 @@ final class Fakes {
             Checks.equal(spans.iterator().next(), new Shop.Span(0, 2));
         }
         Checks.fails(UnsupportedOperationException.class, "cannot call total", shop::total);
+        Checks.equal(Shop.later(shop, later -> later.join(later.join("a"), new Shop.JoinOptions().b(later.join("b")))).get(),
+                "anull[]bnull[][]");
+        aFakeRunsABlockAsAServerWould();
+        Shop.LaterShop own = new Shop.LaterShop() { };
+        Checks.fails(UnsupportedOperationException.class, "cannot call total", own::total);
+    }
+
+    private static void aFakeRunsABlockAsAServerWould() throws IOException {
+        var circle = new Shop.Circle() {
+            @Override
+            public long sizeInCircle(long factor) {
+                return 2 * factor;
+            }
+        };
+        List<Object> seen = new ArrayList<>();
+        Shop fake = new Shop() {
+            @Override
+            public Circle circle() {
+                return circle;
+            }
+
+            @Override
+            public List<String> kinds(List<Shape> shapes, KindsOptions options) {
+                seen.addAll(List.of(shapes, options.last()));
+                return List.of("kind");
+            }
+
+            @Override
+            public String show(Object value) throws IOException {
+                seen.add(value);
+                throw new Zhit.Raised("KeyError", "no tea");
+            }
+        };
+        List<Zhit.Pending<?>> results = new ArrayList<>();
+        Checks.fails(Zhit.Raised.class, "no tea", () -> Shop.later(fake, shop -> {
+            List<Shop.LaterShape> shapes = new ArrayList<>(List.of(shop.circle()));
+            var kinds = shop.kinds(shapes, new Shop.LaterShopKindsOptions().last(shapes.get(0)));
+            shapes.clear();
+            var size = shop.circle().sizeInCircle(2);
+            Checks.equal(seen, List.of());
+            return results.addAll(List.of(size, shop.show(Shop.Tuple2.later(kinds, size)), shop.total()));
+        }));
+        Checks.equal(seen, List.of(List.of(circle), circle, new Shop.Tuple2<>(List.of("kind"), 4L)));
+        Checks.equal(results.get(0).get(), 4L);
+        Checks.fails(IllegalStateException.class, "has failed", results.get(1)::get);
+        Checks.fails(IllegalStateException.class, "did not run", results.get(2)::get);
     }
 }

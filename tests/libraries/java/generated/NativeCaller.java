@@ -16,6 +16,10 @@ import java.util.Set;
 final class NativeCaller {
     /** Runs one check. */
     public static void main(String[] words) throws Exception {
+        if (words[0].equals("later")) {
+            later(Zhit.builder(words[1]));
+            return;
+        }
         try (var hit = Zhit.connect(words[1])) {
             NativeCaller.class.getDeclaredMethod(words[0], Zhit.class).invoke(null, hit);
         }
@@ -86,6 +90,17 @@ final class NativeCaller {
         Checks.equal(server.degrees(Map.of("a", new double[] {1.5})).get("a"), new double[] {1.5});
         Checks.equal(server.text("ä"), "ä");
         Checks.equal(server.raw(new byte[] {-1}), new byte[] {-1});
+    }
+
+    static void later(Zhit.Builder builder) throws IOException {
+        List<Zhit.Pending<?>> results = Classes.later(builder, server -> {
+            var bytes = server.raw(server.raw(server.text("a")));
+            var entry = Classes.Entry.later(server.op(), server.text(bytes), Zhit.Pending.of(new short[] {1, -2}),
+                    Zhit.Pending.of(new byte[] {0, -1}));
+            return List.of(server.entry(server.entry(entry)), server.mode(new Classes.ModeOptions().mode(server.mode())));
+        });
+        Checks.equal(results.get(0).get(), new Classes.Entry(Classes.Op.OR, "a", new short[] {1, -2}, new byte[] {0, -1}));
+        Checks.equal(results.get(1).get(), Set.of(Classes.Mode.READ, Classes.Mode.WRITE));
     }
 
     static void table(Zhit hit) throws IOException {

@@ -19,6 +19,7 @@ final class PythonCaller {
         Zhit.Builder builder = Zhit.builder(words[1]);
         if (words[0].equals("later")) {
             later(builder);
+            resultsAreArguments(builder);
         } else if (words[0].equals("session")) {
             session(words[1]);
         } else {
@@ -38,6 +39,9 @@ final class PythonCaller {
         Checks.equal(task.spans().toString(), "[Span[start=1.0, page_count=2]]");
         var leaves = List.of(new Shop.Tree(null));
         Checks.equal(shop.trees(leaves), List.of(new Shop.Tree(leaves)));
+        Checks.equal(shop.show(shop.forest()), "Forest(branches=[Forest(branches=None, name='inner')], name='outer')");
+        Checks.equal(shop.forest(), new Shop.Tree(leaves));
+        Checks.equal(shop.grants().iterator().next(), Set.of(Shop.Right.WRITE));
         Checks.equal(shop.level(Shop.Level.LOW), Shop.Level.TOP);
         Checks.equal(shop.rights(1), Set.of(Shop.Right.READ));
         Checks.equal(shop.rights(3), Set.of(Shop.Right.READ, Shop.Right.WRITE));
@@ -84,6 +88,12 @@ final class PythonCaller {
     }
 
     static void changes(Shop shop) throws IOException {
+        Checks.equal(shop.rights(1), Set.of(Shop.Right.READ));
+        Checks.fails(ClassCastException.class, "no member for the bits 0x2", () -> shop.rights(3));
+        Checks.fails(ClassCastException.class, "WRITE is 4 instead of 2", () -> shop.rights(5));
+        Checks.fails(ClassCastException.class, "WRITE is 4 instead of 2", () -> shop.grants().iterator().next());
+        var task = new Shop.Task(Shop.Color.GREEN, List.of(), new Shop.Label(""), Set.of(Shop.Right.WRITE), null);
+        Checks.fails(Zhit.Raised.class, "WRITE", () -> shop.show(task));
         Checks.equal(shop.subtract(5, 3), 2L);
         Checks.fails(Zhit.Raised.class, "has moved", () -> shop.divide(6, 3));
         Checks.fails(Zhit.Raised.class, "TypeError", () -> shop.negate(1));
@@ -103,6 +113,31 @@ final class PythonCaller {
         List<Object> values = new ArrayList<>();
         results.forEach(result -> values.add(result.get()));
         Checks.equal(values, List.of("corner", 8L, Shop.Color.GREEN, List.of("Circle", "Circle"), 2L, "a b c ()."));
+    }
+
+    static void resultsAreArguments(Zhit.Builder builder) throws IOException {
+        List<Zhit.Pending<?>> results = Shop.later(builder, shop -> {
+            Zhit.Pending<Long> eight = shop.power(3);
+            Zhit.Pending<String> name = shop.name();
+            var spans = Zhit.Pending.list(List.of(Shop.Span.later(eight.as(Double.class), eight)));
+            var task = Shop.Task.later(shop.circle().color(), spans, Shop.Label.later(name), shop.rights(5), Zhit.Pending.of(null));
+            var prices = Zhit.Pending.map(Map.of(eight, Zhit.Pending.of(BigDecimal.ONE)));
+            var paths = Zhit.Pending.list(List.of(Zhit.Pending.of("a/b")));
+            for (Object placeholder : List.of(eight, spans, task, shop.circle())) {
+                Checks.fails(IllegalStateException.class, "as text", placeholder::toString);
+            }
+            return List.of(shop.subtract(eight, Zhit.Pending.of(1L)), shop.join(name, new Shop.JoinOptions().b(name).c(null).more(eight)),
+                    shop.join(null), shop.kinds(shop.shapes()), shop.kinds(Zhit.Pending.list(List.of(Shop.Circle.later(shop.circle())))),
+                    shop.show(shop.task(task)).as(String.class), shop.others(prices, Zhit.Pending.of(Set.of()), paths), spans);
+        }, "n");
+        Checks.equal(results.get(0).get(), 7L);
+        Checks.equal(List.of(results.get(1).get(), results.get(2).get()), List.of("n n None (8,).", "None b c ()."));
+        Checks.equal(results.get(3).get(), List.of("Shape", "Circle", "NoneType"));
+        Checks.equal(results.get(4).get(), List.of("Circle", "NoneType"));
+        String shown = "(Task(color=<Color.green: 'g'>, spans=[Span(start=8, page_count=8)], label={'text': 'n'}, rights=<Right.READ|RUN: 5>";
+        Checks.equal(((String) results.get(5).get()).substring(0, shown.length()), shown);
+        Checks.equal(results.get(6).get(), new Shop.Tuple2<>("({8: Decimal('1')}, set())", "a"));
+        Checks.equal(results.get(7).get(), List.of(new Shop.Span(8, 8)));
     }
 
     static void session(String address) throws IOException {

@@ -17,6 +17,8 @@ TYPES = [
     "Ab",
     "AB",
     "a_b",
+    "record",
+    "Record",
     "T",
     "名",
     "Größe",
@@ -26,6 +28,8 @@ METHODS = ["class", "null", "wait", "notify", "to_string", "hashCode", "get_clas
 
 Odd = enum.Enum("Odd", [*TEXTS, "values", "ODD", "Impl"])
 A = enum.Enum("A", "A")
+Size = enum.Enum("Size", ["Mb", "MB", "impl", "Impl"])
+Huge = enum.Enum("Huge", [f"L{number}" for number in range(5000)])
 Fields = TypedDict("Fields", dict.fromkeys([*TEXTS, *METHODS, "$", "field_values", "layout"], str))
 Wide = NamedTuple("Wide", [(f"f{number}", float) for number in range(128)])
 
@@ -38,10 +42,22 @@ def says(name: str) -> Callable[..., str]:
 
 
 class Awkward:
+    r"""Ends */ a comment, **/ twice \u002a/ and \uZZZZ, in C:\users.
+
+    @deprecated {@link Missing} <script> & </pre>
+    """
+
     handles = tuple(type(name, (), {text: says(text) for text in METHODS}) for name in TYPES)
 
     def members(self) -> list[Odd]:
         return list(Odd)
+
+    def size(self, size: Size) -> str:
+        """Is \u202ereversed\r\0."""
+        return size.name
+
+    def huge(self, huge: Huge) -> Huge:
+        return huge
 
     def names(self, members: list[Odd]) -> list[str]:
         return [member.name for member in members]

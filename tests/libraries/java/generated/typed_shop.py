@@ -39,6 +39,11 @@ class Tree:
     branches: list[Tree] | None
 
 
+@dataclasses.dataclass
+class Forest(Tree):
+    name: str
+
+
 class Shape:
     def size(self, unit: str = "m") -> str:
         return unit
@@ -83,6 +88,12 @@ class First:
 
     def trees(self, trees: list[Tree]) -> list[Tree]:
         return [Tree(trees)]
+
+    def forest(self) -> Tree:
+        return Forest([Forest(None, "inner")], "outer")
+
+    def grants(self) -> Iterator[Right]:
+        yield Right.WRITE
 
     def level(self, level: Level) -> Level:
         return Level(3 - level.value)
@@ -137,7 +148,19 @@ class First:
 
 
 class Second:
-    """Moves the parameters of two methods, renames a parameter and a method, and adds two results."""
+    """Moves the parameters of two methods, renames a parameter and a method, adds two results, and renumbers the flags."""
+
+    def __init__(self) -> None:
+        globals()["Right"] = enum.IntFlag("Right", {"READ": 1, "LIST": 2, "WRITE": 4})
+
+    def rights(self, number: int) -> Right:
+        return Right(number)
+
+    def grants(self) -> Iterator[Right]:
+        yield Right.WRITE
+
+    def show(self, value: Any) -> str:
+        return repr(value)
 
     def subtract(self, b: int, a: int) -> int:
         return a - b
