@@ -6,15 +6,12 @@ mod spelling;
 mod types;
 
 use self::methods::Code;
-use self::spelling::{block, field_names, key, list, object, property, quote, quote_all};
+use self::spelling::{block, documented, field_names, key, list, object, property, quote, quote_all};
 use self::types::{Interfaces, Position, Types, written};
 use crate::{Description, Enum, Method, Options, Record};
 
 /// The npm package.
 const CLIENT: &str = "zhit";
-
-/// The base class of handles, which releases them.
-const HANDLE: &str = "$Handle";
 
 /// Returns one TypeScript source file. The options must have passed [`Options::check`].
 pub fn typescript(description: &Description, options: &Options) -> String {
@@ -43,68 +40,90 @@ pub fn typescript(description: &Description, options: &Options) -> String {
     )
 }
 
-/// Returns an interface and the class that implements it. `kind` declares the key that keeps classes apart.
-fn interface(name: &str, base: &str, kind: Option<&str>, methods: Vec<Code>) -> [String; 2] {
-    let (declarations, definitions): (Vec<_>, Vec<_>) = methods
-        .into_iter()
-        .map(|code| (code.declaration, code.definition))
-        .unzip();
-    let declared = kind.iter().map(|kind| format!("declare {kind}"));
-    let dispose = (base == HANDLE).then(|| "[Symbol.dispose](): void;".to_owned());
-    [
-        block(
-            &format!("export interface {name}"),
-            kind.map(str::to_owned).into_iter().chain(declarations).chain(dispose),
-        ),
+/// Returns the three interfaces of the server or of a class, and the classes that implement them. `kinds` lists the class
+/// and those that derive from it, and is empty for the server.
+///
+/// An interface repeats its inherited methods, because `extends` would not compile if one of them is hidden by a method
+/// with other parameters. TypeScript compares the members anyway.
+fn interfaces(
+    types: &Types,
+    names: &Interfaces,
+    doc: Option<&str>,
+    kinds: &[&Interfaces],
+    methods: &[&Method],
+) -> [String; 5] {
+    let Interfaces { direct, later, chained } = names;
+    let [of_direct, of_later, of_chained] = methods::of_class(types, methods);
+    let kind = |name_of: fn(&Interfaces) -> &str| {
+        let names: Vec<String> = kinds.iter().map(|one| quote(name_of(one))).collect();
+        (!names.is_empty()).then(|| format!("readonly [$kind]?: {};", names.join(" | ")))
+    };
+    let (direct_kind, later_kind) = (kind(|one| &one.direct), kind(|one| &one.later));
+    let interface = |name: &str, own: &[Option<&str>], methods: &[Code]| {
+        let declarations = methods.iter().map(|code| code.declaration.as_str());
+        let members = own.iter().flatten().copied().chain(declarations).map(str::to_owned);
+        documented(doc, &block(&format!("export interface {name}"), members))
+    };
+    let class = |name: &str, base: &str, kind: Option<&str>, methods: Vec<Code>| {
+        let declared = kind.map(|kind| format!("declare {kind}"));
+        let members = declared
+            .into_iter()
+            .chain(methods.into_iter().map(|code| code.definition));
         block(
             &format!("class $Class_{name} extends {base} implements {name}"),
-            declared.chain(definitions),
-        ),
+            members,
+        )
+    };
+    let (base, dispose) = if kinds.is_empty() {
+        ("$Wrapper<zhit.Instance>", None)
+    } else {
+        ("$Handle", Some("[Symbol.dispose](): void;"))
+    };
+    [
+        interface(direct, &[direct_kind.as_deref(), dispose], &of_direct),
+        interface(later, &[later_kind.as_deref()], &of_later),
+        interface(chained, &[later_kind.as_deref()], &of_chained),
+        class(direct, base, direct_kind.as_deref(), of_direct),
+        class(chained, "$Later", later_kind.as_deref(), of_chained),
     ]
 }
 
 fn server(types: &Types) -> Vec<String> {
-    let Interfaces { direct, later } = &types.server;
-    let methods: Vec<&Method> = types.description.methods.iter().collect();
-    let [of_direct, of_later] = methods::of_class(types, &methods);
+    let Description { methods, doc, .. } = types.description;
+    let Interfaces { direct, chained, .. } = &types.server;
     let factories = [
         "/** Wraps an open instance, which you still close yourself. */".to_owned(),
         format!("of: (instance: zhit.Instance): {direct} => new $Class_{direct}(instance),"),
         "/** Wraps the argument of the block of `Instance.later`. */".to_owned(),
-        format!("later: (instance: zhit.Later): {later} => new $Class_{later}(instance),"),
+        format!("later: (instance: zhit.Later): {chained} => new $Class_{chained}(instance),"),
+        "/** Runs such a block against a fake instead of a server. */".to_owned(),
+        format!(
+            "fakeLater: <$T,>(fake: Partial<{direct}>, work: (server: {chained}) => $T | Promise<$T>): Promise<$T> =>\n  \
+             zhit.Later.fake(fake, (instance) => work(new $Class_{chained}($fake(instance)))),"
+        ),
     ];
-    let mut declarations = Vec::from(interface(direct, "$Wrapper<zhit.Instance>", None, of_direct));
+    let methods: Vec<&Method> = methods.iter().collect();
+    let mut declarations = Vec::from(interfaces(types, &types.server, doc.as_deref(), &[], &methods));
     declarations.push(block(&format!("export const {direct} ="), factories) + ";");
-    declarations.extend(interface(later, "$Wrapper<zhit.Later>", None, of_later));
     declarations
 }
 
-/// An interface repeats its inherited methods, because `extends` would not compile if one of them is hidden by a method
-/// with other parameters. TypeScript compares the members anyway.
 fn class(types: &Types, index: usize) -> Vec<String> {
     let description = types.description;
-    let Interfaces { direct, later } = &types.classes[index];
-    let [of_direct, of_later] = methods::of_class(types, &description.methods_of(index));
-    let kind = |name_of: fn(&Interfaces) -> &str| {
-        let derived = (0..types.classes.len()).filter(|other| description.is_a(*other, index));
-        let names: Vec<String> = derived.map(|other| quote(name_of(&types.classes[other]))).collect();
-        format!("readonly [$kind]?: {};", names.join(" | "))
-    };
+    let (class, names) = (&description.classes[index], &types.classes[index]);
+    let derived = (0..types.classes.len()).filter(|other| description.is_a(*other, index));
+    let kinds: Vec<&Interfaces> = derived.map(|other| &types.classes[other]).collect();
+    let direct = &names.direct;
     let factory = [
         "/** Wraps a handle, such as the result of `instance.restore`. */".to_owned(),
         format!(
             "of: (handle: zhit.Handle): {direct} => new $Class_{direct}($checkClass(handle, {})),",
-            quote(&description.classes[index].name)
+            quote(&class.name)
         ),
     ];
-    let mut declarations = Vec::from(interface(direct, HANDLE, Some(&kind(|one| &one.direct)), of_direct));
+    let methods = description.methods_of(index);
+    let mut declarations = Vec::from(interfaces(types, names, class.doc.as_deref(), &kinds, &methods));
     declarations.push(block(&format!("export const {direct} ="), factory) + ";");
-    declarations.extend(interface(
-        later,
-        "$Wrapper<zhit.Later>",
-        Some(&kind(|one| &one.later)),
-        of_later,
-    ));
     declarations
 }
 
@@ -119,15 +138,20 @@ fn lineages(description: &Description) -> String {
 }
 
 /// Both functions copy the declared fields, so no other property of the caller's object reaches the server.
-fn record(types: &Types, record: &Record, name: &str) -> [String; 4] {
+fn record(types: &Types, record: &Record, name: &str) -> [String; 5] {
     let names = record.fields.iter().map(|field| field.name.as_str());
     let keys = field_names(names.clone());
     let fields = || record.fields.iter().zip(&keys);
     let declared =
         fields().map(|(field, own)| format!("{}: {};", key(own), types.spell(&field.kind, Position::Result)));
+    // A record from a result must fit, even if its enum has arrived as a number.
+    let chained = fields().map(|(field, own)| {
+        let spelled = types.spell(&field.kind, Position::ChainedArgument);
+        format!("{}: {name}[{}] | {spelled};", key(own), quote(own))
+    });
     let read = fields().map(|(field, own)| {
         let value = if field.is_optional {
-            format!("$optionalField(fields, {}, $fields_{name})", quote(&field.name))
+            format!("$optionalField(fields, {}, $layout_{name}.names)", quote(&field.name))
         } else {
             format!("fields[{}]", quote(&field.name))
         };
@@ -139,28 +163,30 @@ fn record(types: &Types, record: &Record, name: &str) -> [String; 4] {
         let value = written(types.writer(&field.kind), false, property("record", own));
         (field.name.as_str(), value)
     }));
-    let sent = match &record.marker {
-        Some(marker) => format!(
-            "new zhit.Value({}, {sent}, {{ class: {} }})",
-            quote(marker.kind),
-            quote(&marker.class)
-        ),
-        None => sent,
-    };
-    let variable = if keys.is_empty() { "" } else { "const fields = " };
+    let marker =
+        (record.marker.iter()).map(|marker| object([("type", quote(marker.kind)), ("class", quote(&marker.class))]));
+    let layout = list(std::iter::once(quote_all(names)).chain(marker));
+    let parameter = if keys.is_empty() { "" } else { "fields" };
     [
-        block(&format!("export interface {name}"), declared),
-        format!("const $fields_{name} = {};", quote_all(names)),
+        documented(
+            record.doc.as_deref(),
+            &block(&format!("export interface {name}"), declared),
+        ),
+        block(&format!("interface $Chained_{name}"), chained),
+        format!("const $layout_{name} = new $Layout({layout});"),
         block(
             &format!("function $read_{name}(value: unknown, place: string): {name}"),
-            [
-                format!("{variable}$fieldsOf(value, place);"),
-                block("return", read) + ";",
-            ],
+            [block(
+                &format!("return $layout_{name}.read(value, place, ({parameter}): {name} =>"),
+                [block("return", read) + ";"],
+            ) + ");"],
         ),
         block(
             &format!("function $write_{name}(record: {name}): unknown"),
-            ["$checkFields(record);".to_owned(), format!("return {sent};")],
+            [
+                "$checkFields(record);".to_owned(),
+                format!("return $layout_{name}.write(record, {sent});"),
+            ],
         ),
     ]
 }
@@ -172,9 +198,10 @@ fn details(listed: &Enum) -> String {
 
 fn enumeration(listed: &Enum, name: &str) -> Vec<String> {
     let names = || listed.members.iter().map(|member| member.name.as_str());
-    let union = names().map(quote).reduce(|union, next| format!("{union} | {next}"));
+    let union = names().map(quote).reduce(|union, next| union + " | " + &next);
+    let declaration = format!("export type {name} = {};", union.as_deref().unwrap_or("never"));
     vec![
-        format!("export type {name} = {};", union.as_deref().unwrap_or("never")),
+        documented(listed.doc.as_deref(), &declaration),
         format!("const $read_{name} = $readMember<{name}>({});", quote_all(names())),
         format!("const $write_{name} = $writeMarker(\"enum\", {});", details(listed)),
     ]
@@ -202,9 +229,10 @@ fn flags(listed: &Enum, name: &str) -> Vec<String> {
     let pairs = members
         .iter()
         .map(|(member, number)| format!("[{}, {}]", quote(member), bigint(*number)));
+    let constants = block(&format!("export const {name} ="), constants) + " as const;";
     vec![
-        format!("/** Combine these flags with `|`. */\nexport type {name} = {kind};"),
-        block(&format!("export const {name} ="), constants) + " as const;",
+        documented(listed.doc.as_deref(), &format!("export type {name} = {kind};")),
+        documented(Some("Combine these flags with `|`."), &constants),
         format!("const $members_{name}: [string, bigint][] = [{}];", list(pairs)),
         format!("const $read_{name} = $readFlags($members_{name}, {convert});"),
         format!(

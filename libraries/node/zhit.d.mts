@@ -1,5 +1,6 @@
 /// <reference types="node" preserve="true" />
 import { Buffer } from "node:buffer";
+import { inspect } from "node:util";
 export type HitOptions = {
     /**
      * Names the Hit in logs. It may be any text, such as the path of the page.
@@ -69,6 +70,11 @@ export type NamesOption = {
      * call fails.
      */
     names?: readonly string[] | undefined;
+    /**
+     * Whether flags arrive as a `Value` whose `details.members` lists the names and
+     * numbers of the members that are set.
+     */
+    members?: boolean | undefined;
 };
 export type Progress = {
     done: number;
@@ -131,6 +137,8 @@ export type NamedArguments = Record<string, unknown> | (object & {
  * @typedef {object} NamesOption
  * @property {readonly string[] | undefined} [names] The positional parameters as you know them. If one has moved, the
  *   call fails.
+ * @property {boolean | undefined} [members] Whether flags arrive as a `Value` whose `details.members` lists the names and
+ *   numbers of the members that are set.
  */
 /**
  * @typedef {object} Progress
@@ -424,12 +432,55 @@ export declare class Handle {
     [Symbol.dispose](): void;
 }
 /**
- * Stands for the instance of `Instance.later`, or for the result of a call in its block. If that result will be a handle,
- * you can call it or pass it as an argument within the block.
+ * The base of `Later` and of the placeholders in generated code. Within its block, turning one into text, a number or JSON
+ * makes the block fail. Afterwards, that converts its result.
+ */
+export declare class Placeholder {
+    /**
+     * @param {Later} [later] The placeholder that this one wraps.
+     * @param {() => unknown} [get] Returns the result, if it differs from that of `later`.
+     */
+    constructor(later?: Later, get?: () => unknown);
+    /** `await` looks for this method, which lets the block notice it. */
+    get then(): undefined;
+    /** @param {string} [key] */
+    toJSON(key?: string): any;
+    toString(): string;
+    /** @param {string} hint */
+    [Symbol.toPrimitive](hint: string): any;
+    [inspect.custom](): string;
+}
+export type Promising = {
+    then: (onValue: (value: never) => void, uncallable: never) => void;
+};
+export type Unpromising = {
+    readonly [key: `then${string}`]: Promising["then"];
+};
+/**
+ * TypeScript rejects a condition that tests a promise, so a call's placeholder poses as one: its type is a union whose parts
+ * both seem to have `then`. Only `Promising` requires it, so the other part stays assignable, and is what `await` gives.
+ *
+ * @typedef {{ then: (onValue: (value: never) => void, uncallable: never) => void }} Promising
+ */
+/** @typedef {{ readonly [key: `then${string}`]: Promising["then"] }} Unpromising */
+declare const UnpromisingPlaceholder: new () => Unpromising;
+/**
+ * Stands for the instance of `Instance.later`, or for the result of a call in its block. Within the block, you can pass a
+ * result as an argument, and call it if it will be a handle.
  *
  * @template [T=any]
  */
-export declare class Later<T = any> {
+export declare class Later<T = any> extends UnpromisingPlaceholder {
+    /**
+     * Like `Instance.later`, but without a server: `call(name, args)` stands for `await fake[name](...args)`. Generated
+     * code offers this as `fakeLater`.
+     *
+     * @template T
+     * @param {object} fake
+     * @param {(instance: Later) => T | Promise<T>} work
+     * @returns {Promise<T>} The result of `work`.
+     */
+    static fake<T>(fake: object, work: (instance: Later) => T | Promise<T>): Promise<T>;
     /**
      * Copies the arguments, and adds the call to the block.
      *
@@ -438,9 +489,9 @@ export declare class Later<T = any> {
      * @param {readonly unknown[]} [args]
      * @param {NamedArguments} [kwargs]
      * @param {NamesOption} [options]
-     * @returns {Later<R>}
+     * @returns {Later<R> | (Later<R> & Promising)}
      */
-    call<R = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: NamesOption): Later<R>;
+    call<R = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: NamesOption): Later<R> | (Later<R> & Promising);
     /**
      * Returns the result once `Instance.later` has ended. Without one, it throws an Error whose `cause` is the reason.
      *
@@ -448,3 +499,4 @@ export declare class Later<T = any> {
      */
     get(): T;
 }
+export {};

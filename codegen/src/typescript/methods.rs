@@ -3,8 +3,8 @@
 //! A method takes its arguments as one object. Two parameters that swap places in a new release therefore cannot swap
 //! their arguments, not even after the module was generated again.
 
-use super::spelling::{Members, PROTOCOLS, block, key, list, object, property, quote, quote_all};
-use super::types::{Position, Types, written};
+use super::spelling::{Members, PROTOCOLS, block, documented, key, list, object, property, quote, quote_all};
+use super::types::{Interfaces, Position, Types, written};
 use crate::{Method, Parameter, Passing, Type};
 
 /// How a generated method calls the server's.
@@ -14,6 +14,14 @@ enum Form {
     /// With `into`, which turns the items of a Python generator into a download.
     Download,
     Later,
+    /// Like `Later`, with placeholders as arguments.
+    Chained,
+}
+
+impl Form {
+    const fn is_later(self) -> bool {
+        matches!(self, Self::Later | Self::Chained)
+    }
 }
 
 /// A method of an interface, and its implementation.
@@ -22,10 +30,10 @@ pub(super) struct Code {
     pub(super) definition: String,
 }
 
-/// Returns the methods of the direct interface, and those of the interface for `later`.
-pub(super) fn of_class(types: &Types, methods: &[&Method]) -> [Vec<Code>; 2] {
+/// Returns the methods of the direct interface, and those of the two interfaces for `later`.
+pub(super) fn of_class(types: &Types, methods: &[&Method]) -> [Vec<Code>; 3] {
     let mut members = Members::new(methods.iter().map(|method| method.name.as_str()), PROTOCOLS);
-    let (mut direct, mut later) = (Vec::new(), Vec::new());
+    let (mut direct, mut later, mut chained) = (Vec::new(), Vec::new(), Vec::new());
     for method in methods {
         let name = members.listed(&method.name);
         let call = Call::new(types, method);
@@ -35,9 +43,10 @@ pub(super) fn of_class(types: &Types, methods: &[&Method]) -> [Vec<Code>; 2] {
         }
         if types.description.can_run_later(method) {
             later.push(call.code(&name, Form::Later));
+            chained.push(call.code(&name, Form::Chained));
         }
     }
-    [direct, later]
+    [direct, later, chained]
 }
 
 /// A parameter, with its key in the object of arguments.
@@ -78,15 +87,18 @@ impl<'a> Call<'a> {
         let names: Vec<&str> = (self.arguments.iter().map(|one| one.name.as_str()))
             .chain(self.rest.as_deref())
             .collect();
+        let args = if names.is_empty() { "" } else { ", args" };
         let check =
             (!names.is_empty()).then(|| format!("$checkArguments({}, args, {});", quote(name), quote_all(names)));
-        let prefix = if form == Form::Later { "" } else { "async " };
-        let body = [
-            format!("const result = {};", self.call(form)),
-            format!("return {value};"),
-        ];
+        let (prefix, call) = if form.is_later() {
+            let fake = format!("$callFake(this[$target], {}{args})", quote(name));
+            ("", format!("{fake} ?? ({})", self.call(form)))
+        } else {
+            ("async ", self.call(form))
+        };
+        let body = [format!("const result = {call};"), format!("return {value};")];
         Code {
-            declaration: format!("{};", signature(false)),
+            declaration: documented(self.method.doc.as_deref(), &format!("{};", signature(false))),
             definition: block(&format!("{prefix}{}", signature(true)), check.into_iter().chain(body)),
         }
     }
@@ -101,14 +113,18 @@ impl<'a> Call<'a> {
         let (spelled, reader) = (self.types.spell(kind, Position::Result), self.types.reader(kind));
         let place = quote(&format!("the result of {}", self.method.name));
         match (form, kind.required()) {
-            (Form::Later, Type::Handle(index)) => {
-                let interface = &self.types.classes[*index].later;
-                (interface.clone(), format!("new $Class_{interface}(result)"))
+            (Form::Later | Form::Chained, Type::Handle(index)) => {
+                let Interfaces { later, chained, .. } = &self.types.classes[*index];
+                let interface = if form == Form::Later { later } else { chained };
+                (interface.clone(), format!("new $Class_{chained}(result)"))
             }
-            (Form::Later, _) => (
-                format!("Pending<{spelled}>"),
-                format!("new $Pending(result, {reader}, {place})"),
-            ),
+            (Form::Later | Form::Chained, _) => {
+                let generic = if form == Form::Later { "Pending" } else { "$Placeholder" };
+                (
+                    format!("{generic}<{spelled}>"),
+                    format!("$pending(result, {reader}, {place})"),
+                )
+            }
             _ => (
                 format!("Promise<{spelled}>"),
                 format!("{reader}(await result, {place})"),
@@ -117,10 +133,10 @@ impl<'a> Call<'a> {
     }
 
     fn parameters(&self, form: Form, is_definition: bool) -> String {
-        let position = if form == Form::Later {
-            Position::LaterArgument
-        } else {
-            Position::Argument
+        let position = match form {
+            Form::Later => Position::LaterArgument,
+            Form::Chained => Position::ChainedArgument,
+            Form::Direct | Form::Download => Position::Argument,
         };
         let field = |one: &Argument| {
             let Parameter { kind, is_optional, .. } = one.parameter;
@@ -148,7 +164,7 @@ impl<'a> Call<'a> {
             (false, false) => format!("args?: {{ {} }}", fields.join("; ")),
         });
         let options = match form {
-            Form::Later => None,
+            Form::Later | Form::Chained => None,
             _ if downloads => Some("options: DownloadOptions"),
             // A method that declares no result may stream as well.
             _ if self.method.result == Type::Any => Some("options?: Partial<DownloadOptions>"),
@@ -172,18 +188,31 @@ impl<'a> Call<'a> {
             .iter()
             .partition(|one| has_position(one.parameter.passing));
         let kwargs = object(by_name.iter().map(|one| (one.parameter.name.as_str(), self.value(one))));
-        if positional.is_empty() && rest.is_none() {
-            let options = if form == Form::Later { "" } else { ", options" };
-            return format!("this[$target].call({method}, [], {kwargs}{options})");
+        let mut options = Vec::new();
+        // A C server also checks the arguments' members more strictly with this option.
+        let parameters = self.method.parameters.iter().map(|one| &one.kind);
+        if parameters
+            .chain([&self.method.result])
+            .any(|kind| self.types.has_flags(kind))
+        {
+            options.push("members: true".to_owned());
         }
-        let names = quote_all(positional.iter().map(|one| one.parameter.name.as_str()));
-        let values = list(positional.iter().map(|one| self.value(one)));
-        let rest = rest.map_or_else(String::new, |rest| format!(", {rest}"));
-        let options = if form == Form::Later { "" } else { "...options, " };
-        format!(
-            "this[$target].call({method}, $positional({method}, {names}, [{values}]{rest}), {kwargs}, \
-             {{ {options}names: {names} }})"
-        )
+        let args = if positional.is_empty() && rest.is_none() {
+            "[]".to_owned()
+        } else {
+            let names = quote_all(positional.iter().map(|one| one.parameter.name.as_str()));
+            let values = list(positional.iter().map(|one| self.value(one)));
+            let rest = rest.map_or_else(String::new, |rest| format!(", {rest}"));
+            options.push(format!("names: {names}"));
+            format!("$positional({method}, {names}, [{values}]{rest})")
+        };
+        let options = match (form.is_later(), list(options).as_str()) {
+            (true, "") => String::new(),
+            (true, own) => format!(", {{ {own} }}"),
+            (false, "") => ", options".to_owned(),
+            (false, own) => format!(", {{ ...options, {own} }}"),
+        };
+        format!("this[$target].call({method}, {args}, {kwargs}{options})")
     }
 
     fn value(&self, argument: &Argument) -> String {

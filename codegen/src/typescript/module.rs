@@ -1,7 +1,7 @@
 //! Collects the declarations of a module, and leaves out the private ones that nothing uses.
 //!
-//! Each private name starts with `$`. The server's text never contributes that character, because `quote` escapes it,
-//! so every such word in the code is a reference.
+//! Each private name starts with `$`. Outside comments, the server's text never contributes that character, because
+//! `quote` escapes it, so every such word in the code is a reference.
 
 use std::collections::{HashMap, HashSet};
 
@@ -37,12 +37,17 @@ pub(super) fn join(declarations: &[String]) -> String {
 
 /// Returns `None` if the declaration is exported.
 fn declared_name(code: &str) -> Option<&str> {
-    let head = code.lines().find(|line| !line.starts_with("/**"))?;
+    let head = without_comments(code).next()?;
     private_names(head).next().filter(|_| !head.starts_with("export "))
 }
 
+fn without_comments(code: &str) -> impl Iterator<Item = &str> {
+    code.lines().filter(|line| !line.trim_start().starts_with(['/', '*']))
+}
+
 fn private_names(code: &str) -> impl Iterator<Item = &str> {
-    code.split('$').skip(1).filter_map(|rest| {
+    let words = without_comments(code).flat_map(|line| line.split('$').skip(1));
+    words.filter_map(|rest| {
         let end = rest.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
         Some(&rest[..end.unwrap_or(rest.len())]).filter(|name| !name.is_empty())
     })

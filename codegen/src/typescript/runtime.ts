@@ -11,9 +11,7 @@ export type Upload = AsyncIterable<zhit.Bytes> | zhit.WebBody | Uint8Array;
 export type DownloadOptions = zhit.AskOptions & { into: import("node:stream").Writable };
 
 /** The result of a call in `Instance.later`, which `get` returns once that has ended. */
-export interface Pending<T> {
-  get(): T;
-}
+export type Pending<T> = { get(): T };
 
 /** Returns the client's own handle, which you can `save`, `release` or pass to the `of` of a derived class. */
 export function handleOf(typed: object): zhit.Handle {
@@ -40,16 +38,33 @@ class $Handle extends $Wrapper<zhit.Handle> {
   }
 }
 
-class $Pending<T> extends $Wrapper<zhit.Later> implements Pending<T> {
-  #read: () => T;
-  #result: [T] | undefined;
-  constructor(later: zhit.Later, read: $Reader<T>, place: string) {
-    super(later);
-    this.#read = () => read(later.get(), place);
+class $Later extends zhit.Placeholder {
+  readonly [$target]: zhit.Later;
+  constructor(later: zhit.Later, get?: () => unknown) {
+    super(later, get);
+    this[$target] = later;
   }
-  get(): T {
-    return (this.#result ??= [this.#read()])[0];
-  }
+}
+
+/** A `Pending` that the compiler refuses as a condition. */
+type $Placeholder<T> = (Pending<T> & zhit.Promising) | (Pending<T> & zhit.Unpromising);
+
+function $pending<T>(later: zhit.Later, read: $Reader<T>, place: string): $Placeholder<T> {
+  let result: [T] | undefined;
+  const get = (): T => ($faked.has(later) ? later.get() : (result ??= [read(later.get(), place)])[0]);
+  return Object.assign(new $Later(later, get), { get }) as Pending<T>;
+}
+
+/** The placeholders of `fakeLater`, whose arguments and results need no conversion. */
+const $faked = new WeakSet<zhit.Later>();
+
+function $fake(later: zhit.Later): zhit.Later {
+  $faked.add(later);
+  return later;
+}
+
+function $callFake(later: zhit.Later, method: string, ...args: object[]): zhit.Later | undefined {
+  return $faked.has(later) ? $fake(later.call(method, args)) : undefined;
 }
 
 /** Accepts a class that this module does not know, because it may derive from the wanted one. */
@@ -64,7 +79,7 @@ function $checkClass(handle: zhit.Handle, wanted: string): zhit.Handle {
 
 /** A misspelled optional argument would otherwise be ignored. */
 function $checkArguments(method: string, args: object, names: string[]): void {
-  if (typeof args !== "object") {
+  if (typeof args !== "object" || args instanceof zhit.Placeholder) {
     throw new TypeError(`cannot call ${method}: its arguments have names; write an object with ${names.join(", ")}`);
   }
   for (const name in args) {
@@ -218,6 +233,34 @@ function $fieldsOf(value: unknown, place: string): Record<string, unknown> {
   return isPlain ? fields : $mismatch(value, place, "an object");
 }
 
+/** Converts between a record and its wire form. It remembers what the declared fields lack, such as those of a subclass. */
+class $Layout {
+  readonly names: string[];
+  readonly #marker: { type: string; class: string } | undefined;
+  readonly #origins = new WeakMap<object, zhit.Value | Record<string, unknown>>();
+  constructor(names: string[], marker?: { type: string; class: string }) {
+    this.names = names;
+    this.#marker = marker;
+  }
+  read<T extends object>(value: unknown, place: string, convert: (fields: Record<string, unknown>) => T): T {
+    const fields = $fieldsOf(value, place);
+    const record = convert(fields);
+    const hasMore = Object.keys(fields).some((name) => !this.names.includes(name));
+    if (this.#marker && value instanceof zhit.Value) {
+      const isSpecial = value.details["class"] !== this.#marker.class || value.details["attributes"];
+      if (hasMore || isSpecial) this.#origins.set(record, value);
+    } else if (!this.#marker && hasMore) this.#origins.set(record, fields);
+    return record;
+  }
+  write(record: object, fields: Record<string, unknown>): unknown {
+    const origin = this.#origins.get(record);
+    if (origin instanceof zhit.Value)
+      return new zhit.Value(origin.type, { ...origin.content, ...fields }, origin.details);
+    if (this.#marker) return new zhit.Value(this.#marker.type, fields, { class: this.#marker.class });
+    return origin ? { ...origin, ...fields } : fields;
+  }
+}
+
 /** A field that may be null may also be missing, unless an unknown field suggests that it has been renamed. */
 function $optionalField(fields: Record<string, unknown>, name: string, names: string[]): unknown {
   if (Object.hasOwnProperty.call(fields, name)) return fields[name];
@@ -281,16 +324,54 @@ function $readOrNumber<T>(read: $Reader<T>): $Reader<T | number> {
   return (value, place) => (typeof value === "number" ? value : read(value, place));
 }
 
+/** A server that does not know the option `members` lists none, and in C sends a bare number. */
 function $readFlags<T extends Integer>(members: [string, bigint][], convert: (bits: Integer) => T): $Reader<T> {
+  const own = new Map(members);
   return (value, place) => {
-    const content = value instanceof zhit.Value && value.type === "enum" ? value.content : value;
-    const bits = $readInteger(members.find(([name]) => name === content)?.[1] ?? content, place);
-    return BigInt(convert(bits)) === BigInt(bits) ? convert(bits) : $mismatch(value, place, "flags of 53 bits");
+    const isMarker = value instanceof zhit.Value && value.type === "enum";
+    const content = isMarker ? value.content : value;
+    const items = isMarker ? value.details["members"] : undefined;
+    const listed = $listedMembers(items);
+    const named = typeof content === "string" && items ? $union(listed) : own.get(content);
+    const bits = BigInt($readInteger(named ?? content, place));
+    $checkMembers(bits, listed, own, place);
+    return BigInt(convert(bits)) === bits ? convert(bits) : $mismatch(value, place, "flags of 53 bits");
   };
+}
+
+/** Reads the key `members`, in which names and numbers alternate. */
+function $listedMembers(items: any[] = []): [string, bigint][] {
+  const fromHex = (hex: string) => (hex.startsWith("-") ? -BigInt(`0x${hex.slice(1)}`) : BigInt(`0x${hex}`));
+  const numberOf = (item: any) => (typeof item === "number" ? BigInt(item) : fromHex(item.v));
+  return items.flatMap((name, index): [string, bigint][] => (index % 2 ? [] : [[name, numberOf(items[index + 1])]]));
+}
+
+function $union(members: [string, bigint][]): bigint {
+  return members.reduce((all, [, bits]) => all | bits, BigInt(0));
+}
+
+/** A newer server may add members, and extend a combination such as ALL, but each known bit must keep its meaning. */
+function $checkMembers(bits: bigint, listed: [string, bigint][], own: Map<string, bigint>, place: string): void {
+  const meant = listed.reduce((all, [name]) => all | (own.get(name) ?? BigInt(0)), BigInt(0));
+  const seen = $union([...own].filter(([, part]) => (bits & part) === part));
+  const changed = listed.find(([name, theirs]) => {
+    const ours = own.get(name);
+    return ours === undefined ? (theirs & seen & ~meant) !== BigInt(0) : (theirs & ours) !== ours;
+  });
+  if (!changed) return;
+  throw new TypeError(
+    `cannot read ${place}: the server's flag ${changed[0]} is ${changed[1]}, which means something else in this module; ` +
+      "the method has run. Generate this module again",
+  );
 }
 
 /** Converts an argument to the value that the client must send. */
 type $Writer = (value: any) => unknown;
+
+/** The server replaces a placeholder with a value that needs no conversion. */
+function $write(write: $Writer, value: unknown): unknown {
+  return value instanceof zhit.Placeholder ? value : write(value);
+}
 
 function $writeAny(value: unknown): unknown {
   return value instanceof $Wrapper ? value[$target] : value;
@@ -298,7 +379,7 @@ function $writeAny(value: unknown): unknown {
 
 function $writeHandle(value: unknown): unknown {
   const target = $writeAny(value);
-  if (target instanceof zhit.Handle || target instanceof zhit.Later) return target;
+  if (target instanceof zhit.Handle) return target;
   throw new TypeError("cannot send this object as a handle: no call of this module has returned it");
 }
 
@@ -350,16 +431,16 @@ function $writeUint8s(value: unknown): unknown {
 }
 
 function $writeList(write: $Writer): $Writer {
-  return (items: Iterable<unknown>) => (Array.isArray(items) ? items : [...items]).map(write);
+  return (items: Iterable<unknown>) => (Array.isArray(items) ? items : [...items]).map((item) => $write(write, item));
 }
 
 function $writeSet(write: $Writer): $Writer {
-  return (items: Set<unknown>) => new Set([...items].map(write));
+  return (items: Set<unknown>) => new Set([...items].map((item) => $write(write, item)));
 }
 
 function $writeTuple(...writers: $Writer[]): $Writer {
   return (items: unknown[]) => {
-    const written = items.map((item, index) => (writers[index] ?? $writeAny)(item));
+    const written = items.map((item, index) => $write(writers[index] ?? $writeAny, item));
     return new zhit.Value("tuple", written);
   };
 }
@@ -377,17 +458,20 @@ function $checkFields(value: unknown): void {
 
 function $writeDict(writeKey: $Writer, write: $Writer): $Writer {
   return (dict) => {
-    if ($tagOf(dict) === "Map") return new Map([...dict].map(([key, item]) => [writeKey(key), write(item)]));
+    if ($tagOf(dict) === "Map")
+      return new Map([...dict].map(([key, item]) => [$write(writeKey, key), $write(write, item)]));
     $checkFields(dict);
-    return Object.fromEntries(Object.entries(dict).map(([key, item]) => [key, write(item)]));
+    return Object.fromEntries(Object.entries(dict).map(([key, item]) => [key, $write(write, item)]));
   };
 }
 
-/** With `members`, a C server refuses flags whose bits have changed. */
+/** With `members`, the server refuses flags whose bits have changed. It omits a combination such as ALL, which may grow. */
 function $writeFlags(members: [string, bigint][], details: Record<string, unknown> = {}): $Writer {
   return (value: Integer) => {
     const parts = members.filter(([, bits]) => bits !== BigInt(0) && (BigInt(value) & bits) === bits);
-    const listed = parts.flatMap(([name, bits]) => [name, { $: "int", v: bits.toString(16) }]);
+    const inside = (whole: bigint) => parts.filter(([, bits]) => bits !== whole && (whole & bits) === bits);
+    const basic = parts.filter(([, bits]) => $union(inside(bits)) !== bits);
+    const listed = basic.flatMap(([name, bits]) => [name, { $: "int", v: bits.toString(16) }]);
     return new zhit.Value("enum", value, { ...details, members: listed });
   };
 }

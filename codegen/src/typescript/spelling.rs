@@ -53,6 +53,25 @@ pub(super) fn block(head: &str, members: impl IntoIterator<Item = String>) -> St
     code + "}"
 }
 
+/// Returns a declaration with its doc string. Markdown's entities replace what would end the comment or start a tag or
+/// a directive, such as `@ts-ignore` or `#__PURE__`, so an editor still shows the original text.
+pub(super) fn documented(doc: Option<&str>, code: &str) -> String {
+    let Some(doc) = doc else { return code.to_owned() };
+    let text = (doc.replace("&#", "&amp;#").replace("#_", "&#35;_"))
+        .replace("/#", "/&#35;")
+        .replace('@', "&#64;")
+        .replace("*/", "*&#47;")
+        .replace("/*", "&#47;*");
+    if !text.contains('\n') {
+        return format!("/** {text} */\n{code}");
+    }
+    let lines: Vec<String> = text
+        .lines()
+        .map(|line| format!(" * {line}").trim_end().to_owned())
+        .collect();
+    format!("/**\n{}\n */\n{code}", lines.join("\n"))
+}
+
 /// Returns the name as the key of an object literal, an interface or a class.
 pub(super) fn key(name: &str) -> String {
     match name {
@@ -127,6 +146,15 @@ mod tests {
         assert_eq!(
             quote("a\"\\u${\n\u{2028}😀"),
             r#""a\u0022\u005cu\u0024{\u000a\u2028\ud83d\ude00""#
+        );
+    }
+
+    #[test]
+    fn a_doc_string_stays_text() {
+        assert_eq!(documented(Some("Costs $5."), "x"), "/** Costs $5. */\nx");
+        assert_eq!(
+            documented(Some("/*/ &#64;\n\n/ //# #__PURE__\n@ts-ignore"), "x"),
+            "/**\n * &#47;*&#47; &amp;#64;\n *\n * / //&#35; &#35;__PURE__\n * &#64;ts-ignore\n */\nx"
         );
     }
 

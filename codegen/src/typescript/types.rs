@@ -10,6 +10,13 @@ const RESERVED: &str = "Array ArrayBuffer ArrayLike AsyncGenerator AsyncIterable
     Object Partial Pending Promise ReadonlyMap ReadonlySet Record Reflect Set Symbol TypeError Uint8Array \
     Upload WeakMap WeakSet";
 
+/// The other words that cannot name a type and a constant. Only a name that keeps the server's spelling can be one.
+const LOWER_CASE: &str = "abstract any arguments as asserts await bigint boolean break case catch class const \
+    continue debugger declare default delete do else enum eval export exports extends false finally for function \
+    globalThis handleOf if implements import in infer instanceof interface intrinsic is keyof let never new null \
+    number object package private protected public readonly require return static string super switch symbol this \
+    throw true try type typeof undefined unique unknown var void while with yield zhit";
+
 /// Where a value appears.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Position {
@@ -19,12 +26,17 @@ pub(super) enum Position {
     Argument,
     /// In an argument inside `later`, where placeholders stand for handles.
     LaterArgument,
+    /// Likewise, where any part may be a placeholder.
+    ChainedArgument,
 }
 
-/// The two interfaces of the server or of a class.
+/// The interfaces of the server or of a class.
 pub(super) struct Interfaces {
     pub(super) direct: String,
+    /// For `later`. Whoever implements it gets plain values and handles as arguments.
     pub(super) later: String,
+    /// Like `later`, but its methods also accept results as arguments.
+    pub(super) chained: String,
 }
 
 pub(super) struct Types<'a> {
@@ -39,21 +51,27 @@ pub(super) struct Types<'a> {
 impl<'a> Types<'a> {
     /// The server's own names come first, so that no derived name displaces one.
     pub(super) fn new(description: &'a Description, name: &str) -> Self {
-        let mut scope = Scope::new(RESERVED.split(' '));
+        let mut scope = Scope::new(RESERVED.split(' ').chain(LOWER_CASE.split(' ')));
         let server = scope.take(name);
-        let mut take = |name: &str| scope.take(&pascal(name));
-        let classes: Vec<String> = description.classes.iter().map(|one| take(&one.name)).collect();
-        let records = description.records.iter().map(|one| take(&one.name)).collect();
-        let enums = description.enums.iter().map(|one| take(&one.name)).collect();
+        let names = (description.classes.iter().map(|one| one.name.as_str()))
+            .chain(description.records.iter().map(|one| one.name.as_str()))
+            .chain(description.enums.iter().map(|one| one.name.as_str()));
+        let mut direct = scope.take_all(names, pascal);
+        let mut records = direct.split_off(description.classes.len());
+        let enums = records.split_off(description.records.len());
         let errors = scope.take(&format!("{server}Errors"));
-        let mut interfaces = |direct: String| Interfaces {
-            later: scope.take(&format!("Later{direct}")),
+        direct.insert(0, server);
+        let later: Vec<String> = direct.iter().map(|one| scope.take(&format!("Later{one}"))).collect();
+        let interfaces = |(direct, later): (String, String)| Interfaces {
+            chained: scope.take(&format!("Chained{direct}")),
             direct,
+            later,
         };
+        let mut classes: Vec<Interfaces> = direct.into_iter().zip(later).map(interfaces).collect();
         Self {
             description,
-            server: interfaces(server),
-            classes: classes.into_iter().map(interfaces).collect(),
+            server: classes.remove(0),
+            classes,
             records,
             enums,
             errors,
@@ -83,13 +101,34 @@ impl<'a> Types<'a> {
         self.is_c().then_some(class)
     }
 
+    /// Whether a value of this type has flags, whose members the server should list.
+    pub(super) fn has_flags(&self, kind: &Type) -> bool {
+        let is_flags = |part: &Type| matches!(part, Type::Enum(index) if self.description.enums[*index].is_flags);
+        self.description.contains(kind, is_flags)
+    }
+
     pub(super) fn spell(&self, kind: &Type, position: Position) -> String {
+        let plain = self.spell_without_placeholder(kind, position);
+        if position != Position::ChainedArgument || matches!(kind.required(), Type::Any | Type::Handle(_)) {
+            return plain;
+        }
+        // Any result fits the type of an argument, except for an enum that may arrive as a number.
+        let may_be_number = |part: &Type| matches!(part, Type::Enum(index) if self.may_be_number(*index));
+        let source = if self.description.contains(kind, may_be_number) {
+            Position::Result
+        } else {
+            Position::Argument
+        };
+        format!("{plain} | Pending<{}>", self.spell(kind, source))
+    }
+
+    fn spell_without_placeholder(&self, kind: &Type, position: Position) -> String {
         let is_result = position == Position::Result;
         let part = |kind: &Type| self.spell(kind, position);
         let readonly = if is_result { "" } else { "readonly " };
         let collection = if is_result { "" } else { "Readonly" };
         match kind {
-            Type::Optional(inner) => format!("{} | null", part(inner)),
+            Type::Optional(inner) => format!("{} | null", self.spell_without_placeholder(inner, position)),
             Type::Generator(item) if is_result => format!("AsyncGenerator<{}, unknown, void>", part(item)),
             Type::List(item) | Type::Generator(item) => {
                 let array = match part(item) {
@@ -113,8 +152,11 @@ impl<'a> Types<'a> {
                 }
             }
             Type::Tuple(items) => format!("{readonly}[{}]", list(items.iter().map(part))),
-            Type::Handle(index) if position == Position::LaterArgument => self.classes[*index].later.clone(),
-            Type::Handle(index) => self.classes[*index].direct.clone(),
+            Type::Handle(index) if is_result || position == Position::Argument => self.classes[*index].direct.clone(),
+            Type::Handle(index) => self.classes[*index].later.clone(),
+            Type::Record(index) if position == Position::ChainedArgument => {
+                format!("$Chained_{}", self.records[*index])
+            }
             Type::Record(index) => self.records[*index].clone(),
             Type::Enum(index) if is_result && self.may_be_number(*index) => format!("{} | number", self.enums[*index]),
             Type::Enum(index) => self.enums[*index].clone(),
@@ -228,9 +270,9 @@ pub(super) fn written(writer: Option<String>, is_optional: bool, value: String) 
     match writer {
         None => value,
         Some(writer) if is_optional && !writer.starts_with("$writeOptional(") => {
-            format!("$writeOptional({writer})({value})")
+            format!("$write($writeOptional({writer}), {value})")
         }
-        Some(writer) => format!("{writer}({value})"),
+        Some(writer) => format!("$write({writer}, {value})"),
     }
 }
 

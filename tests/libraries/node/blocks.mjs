@@ -5,6 +5,7 @@ import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import net from "node:net";
 import { Readable } from "node:stream";
+import { inspect } from "node:util";
 import { Busy, Failed, Hit, Instance, Lost } from "../../../libraries/node/zhit.mjs";
 
 const address = "mock.sock";
@@ -55,6 +56,22 @@ const messages = [
 ];
 assert.deepEqual(requests, [line({ do: "all", buffers: messages.map(({ length }) => length) }) + messages.join("")]);
 assert.throws(() => made[0].call("put"), /block of later has ended/);
+
+// After the block, a placeholder converts like its result.
+const date = { $: "datetime", v: "2026-12-24T18:00:00+00:00" };
+await threeCalls(reply([opened, { value: 1 }, { value: date }, { value: [null] }], { value: null, ran: 4 }));
+assert.equal(JSON.stringify(made), '[1,"2026-12-24T18:00:00.000Z",[null]]');
+assert.deepEqual([`${made[0]}`, made[0] + 1, +made[1]], ["1", 2, Date.parse(date.v)]);
+
+// A block may await anything else, inspect a placeholder, and return one.
+answer = reply(values.slice(0, 3), { value: null, ran: 3 });
+const returned = await Instance.later(address, [], {}, async (instance) => {
+  const shop = await Promise.resolve(instance);
+  assert.equal(inspect([shop.call("cart")]), "[ [placeholder for the result of cart] ]");
+  await made[0];
+  return shop.call("pay");
+});
+assert.equal(returned.get(), 2);
 
 // A span is the parent of every call, with and without later. A mere ID is not.
 const id = "0af7651916cd43dd8448eb211c80319c";
@@ -121,6 +138,29 @@ for (const [expected, work, options, hit = address] of [
   [/in a session/, () => {}, {}, new Hit(address, { hit: "key" })],
 ]) {
   await assert.rejects(Instance.later(hit, [], {}, work, options), expected);
+}
+const conversions = [String, Number, JSON.stringify, (one) => one.toString(), (one) => one > 1, (one) => [one].join()];
+for (const convert of conversions) {
+  const message = /cannot use the placeholder for the result of covers as .*pass the placeholder.*Instance.with/;
+  const work = (bank) => assert.throws(() => convert(bank.call("covers")), message);
+  await assert.rejects(Instance.later(address, [], {}, work), { name: "TypeError", message });
+}
+for (const work of [
+  async (bank) => (await bank.call("covers")) && bank.call("pay"),
+  async (bank) => void (await bank.call("covers")),
+  async (bank) => [await bank.call("covers")],
+  (bank) => Promise.all([bank.call("covers"), bank.call("pay")]),
+  async (bank) => {
+    const other = bank.call("balance");
+    return (await bank.call("covers")) && other;
+  },
+  async (bank) => {
+    const covers = await bank.call("covers");
+    assert.throws(() => bank.call("pay"));
+    return covers;
+  },
+]) {
+  await assert.rejects(Instance.later(address, [], {}, work), /cannot await the placeholder for the result of covers/);
 }
 await once(mock.close(), "close");
 assert.deepEqual(requests, []);

@@ -36,6 +36,18 @@ try {
     other.call("page", [3], {}, { names: ["number"] }).call<string>("title"),
   );
   title.get().trim();
+  const child = (parent: Later): Later => parent.call("child");
+  const last = await Instance.later("pdf.sock", [], {}, async (other) => {
+    let node = other.call("root");
+    node = child(node);
+    // @ts-expect-error A placeholder is always truthy.
+    if (other.call("is_empty")) other.call("delete");
+    // @ts-expect-error It is no promise either.
+    other.call("is_empty").then(() => {});
+    return other.call<string>("title", [node]);
+  });
+  // @ts-expect-error The result keeps its type.
+  last.get().toFixed();
   // @ts-expect-error A placeholder has no stream to write to.
   title.call("render", [], {}, { into: process.stdout });
   await doc.call("render", [3], rendering, { names: ["page"] });

@@ -28,6 +28,7 @@ import { Instance } from "zhit";
 import { Native } from "./stale.mjs";
 
 await Instance.with(process.argv[2], [], {}, (instance) => Native.of(instance).mode({ value: 1 })).catch(console.log);
+await Instance.later(process.argv[2], [], {}, (instance) => Native.later(instance).writing()).then(String).catch(console.log);
 """
 STALE_RECORD = """
 import { Instance } from "zhit";
@@ -84,13 +85,15 @@ def test_a_server_with_the_headers_of_the_previous_release_gives_the_same_module
     server = fixtures.c(FILES / "native.cpp", "-iquote", str(headers))
     flags = ("--local", "--methods", "--format", "typescript", "--interface", "Native")
     assert site.run("zhit", "client", *flags, "--", server) == (site.folder / "native.mts").read_text()
-    site.run("node", "native.test.mjs", env={"ADDRESS": serve(site, "old", server)})
+    site.run("node", "native.test.mjs", env={"ADDRESS": serve(site, "old", server), "IS_OLD": "1"})
 
 
-def test_a_cpp_server_refuses_flags_whose_bits_have_changed(site):
+def test_flags_whose_bits_have_changed_are_refused_in_both_directions(site):
     site.write("stale.mjs", (site.folder / "native.mjs").read_text().replace('["write", BigInt("2")]', '["write", BigInt("1")]'))
     address = serve(site, "flags", fixtures.c(FILES / "native.cpp"))
-    assert "combines write, which is 2 in the server" in site.run("node", site.write("flags.mjs", STALE_FLAGS), address)
+    errors = site.run("node", site.write("flags.mjs", STALE_FLAGS), address)
+    assert "which is 2 in the server" in errors
+    assert "the server's flag write is 2, which means something else" in errors
 
 
 def test_a_renamed_optional_field_does_not_become_null(site):
@@ -107,6 +110,7 @@ def test_the_types_of_a_python_class_are_true(site):
 
 def test_hostile_names_stay_text(site):
     site.run("node", "hostile.test.mjs", env={"ADDRESS": serve(site, "hostile", *host("hostile:Hostile"))})
+    assert "/**\n * Costs $readText. *&#47; throw 1;" in (site.folder / "hostile.mts").read_text(encoding="utf-8")
 
 
 def test_the_servers_of_the_conformance_suite_answer(site):

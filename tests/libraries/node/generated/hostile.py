@@ -12,15 +12,20 @@ SPECIAL = ["then", "then_", "constructor", "toString"]
 # The name of each class that generated code mentions, in two spellings that give the same identifier.
 RUNTIME = Path(__file__).parents[4] / "codegen/src/typescript/runtime.ts"
 WORDS = sorted({*re.findall(r"\b[A-Z]\w+", RUNTIME.read_text()), "Promise", "Partial", "ReadonlyMap", "Float64Array", "Hostile"})
-CLASSES = [*WORDS, *map(str.lower, WORDS), "LaterHostile", *TEXTS]
+KEYWORDS = ["zhit", "handleOf", "await", "typeof", "undefined", "never", "value", "fields", "instance"]
+CLASSES = [*WORDS, *map(str.lower, WORDS), "LaterHostile", "ChainedHostile", *KEYWORDS, *map(str.upper, KEYWORDS), *TEXTS]
+# If this text became a directive, the compiler would report that no error follows.
+DOC = "Costs $readText. */ throw 1; /*\n\n/ \u2028 \\u002a/\n@internal\n@ts-expect-error"
 
 Fields = TypedDict("Fields", dict.fromkeys([*TEXTS, *SPECIAL, "__proto__"], float))  # type: ignore[misc]
 Member = enum.Enum("Member", [*TEXTS, *SPECIAL])  # type: ignore[misc]
 Bits = enum.Flag("Bits", [*TEXTS, *SPECIAL])  # type: ignore[misc]
+Fields.__doc__ = Member.__doc__ = Bits.__doc__ = DOC
 
 
 class Hostile:
-    handles = tuple(type(name, (), {}) for name in CLASSES)
+    __doc__ = DOC
+    handles = tuple(type(name, (), {"__doc__": DOC}) for name in CLASSES)
 
     def fields(self, value: Fields) -> Fields:
         assert set(value) == set(Fields.__annotations__), value
@@ -44,6 +49,7 @@ def returning(name: str) -> Any:
     def method(_: object) -> str:
         return name
 
+    method.__doc__ = DOC
     return method
 
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { Instance } from "zhit";
-import { Bits, Hostile, type Fields } from "./hostile.mjs";
+import { Bits, Hostile, type Fields, type VALUE, type value } from "./hostile.mjs";
 
 const WORDS = ["class", "new", "get", "delete", "a b", "0", "größe"] as const;
 const TEXTS = [...WORDS, '"', "'", "*/", "//", "\\", "\\u0022", "`${x}`", "$readText", "\n", "\u2028"] as const;
@@ -26,3 +26,7 @@ const required = { args: 1, options: 2, function: 3 };
 assert.deepEqual(await hostile.parameters(required), [1, 2, 3, 0, 0]);
 assert.deepEqual(await hostile.parameters({ ...required, constructor_: 4, __proto___: 5 }), [1, 2, 3, 4, 5]);
 await instance.close();
+
+// Names that differ only in case keep their spelling.
+// @ts-expect-error
+void ((one: VALUE): value => one);

@@ -44,6 +44,7 @@ static void bind_values(zhit::server &server) {
     server.function("pair(value)", echo<std::pair<std::string, std::vector<char>>>);
     server.function("words(value)", echo<std::vector<Word>>);
     server.function("mode(value)", echo<Mode>);
+    server.function("writing()", [] { return Mode::write; });
     server.function("wide(value)", echo<Wide>);
     server.function("time(value)", echo<std::chrono::system_clock::time_point>);
     server.function("span(value)", echo<std::chrono::microseconds>);

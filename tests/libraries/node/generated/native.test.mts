@@ -110,3 +110,15 @@ test("later returns typed placeholders", async () => {
   assert.equal(corners.get() + count.get(), 5);
   assert.deepEqual(floats.get(), { a: Float32Array.of(1) });
 });
+
+test("any result is an argument", { skip: process.env["IS_OLD"] }, async () => {
+  const word: Word = { text: "tea", box: Float64Array.of(1, 2.5), size: null, color: "green" };
+  const [ints, words, mode] = await Instance.later(address, [], {}, (later) => {
+    const native = Native.later(later);
+    const five = native.subtract({ a: 6 });
+    const first = native.words({ value: [{ ...word, size: five }] });
+    const write = native.mode({ value: Mode.write });
+    return [native.ints({ value: [five, 1] }), native.words({ value: first }), native.mode({ value: write })] as const;
+  });
+  assert.deepEqual([ints.get(), words.get(), mode.get()], [Int32Array.of(5, 1), [{ ...word, size: 5 }], Mode.write]);
+});

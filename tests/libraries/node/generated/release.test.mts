@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { Instance } from "zhit";
-import { Release } from "./release.mjs";
+import { Bits, Grown, Release } from "./release.mjs";
 
 await Instance.with(process.env["ADDRESS"]!, [], {}, async (instance) => {
   const release = Release.of(instance);
@@ -11,4 +11,7 @@ await Instance.with(process.env["ADDRESS"]!, [], {}, async (instance) => {
   await assert.rejects(release.rename_parameter({ old: 1 }), /unexpected keyword argument 'old'/);
   await assert.rejects(release.old_name(), /the class has no such method/);
   await assert.rejects(release.tidy(), /expected no result/);
+  await assert.rejects(release.bits({ value: Bits.READ }), /READ/);
+  await assert.rejects((await release.all_bits()).next(), /the server's flag READ is 2, which means something else/);
+  assert.deepEqual(await release.grown({ value: Grown.ALL }), [3, 0, 4, 7]);
 });

@@ -20,6 +20,7 @@ class Size(enum.Enum):
 class Right(enum.Flag):
     READ = 1
     WRITE = 2
+    ALL = 3
 
 
 class Point(NamedTuple):
@@ -39,6 +40,15 @@ class Item:
     place: Optional[Point]  # noqa: UP045 (the server evaluates this, even on Python 3.9)
     label: Label
     parts: list[Item]
+
+
+@dataclass
+class Offer(Item):
+    discount: int
+
+
+class Sticker(Label):
+    color: str
 
 
 @dataclass
@@ -79,6 +89,9 @@ class Shop:
 
     def item(self, value: Item) -> Item:
         return self._echo(value)
+
+    def offer(self, item: Item) -> Item:
+        return Offer(**{**vars(item), "label": Sticker(text="sale", color="red")}, discount=30)
 
     def misc(self, value: Misc) -> Misc:
         return self._echo(value)
@@ -127,7 +140,20 @@ class Shop:
         yield from (b"a", b"b")
 
 
+Bits = enum.Flag("Bits", ["READ", "WRITE"])
+Grown = enum.Flag("Grown", {"READ": 1, "WRITE": 2, "ALL": 3})
+
+
 class Before:
+    def bits(self, value: Bits) -> None:
+        pass
+
+    def all_bits(self) -> Iterator[Bits]:
+        yield Bits.READ
+
+    def grown(self, value: Grown) -> list[Grown]:
+        return [value]
+
     def move(self, a: int, b: int) -> int:
         return a - b
 
@@ -145,6 +171,19 @@ class Before:
 
 
 class After:
+    def __init__(self) -> None:
+        globals()["Bits"] = enum.Flag("Bits", ["WRITE", "READ"])
+        globals()["Grown"] = enum.Flag("Grown", {"READ": 1, "WRITE": 2, "DELETE": 4, "ALL": 7})
+
+    def bits(self, value: Bits) -> None:
+        pass
+
+    def all_bits(self) -> Iterator[Bits]:
+        yield Bits.READ
+
+    def grown(self, value: Grown) -> list[Grown]:
+        return [value, Grown(0), Grown(4), Grown(7)]
+
     def move(self, b: int, a: int) -> int:
         return a - b
 

@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { PassThrough, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import test from "node:test";
+import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Handle, Instance, Value } from "zhit";
-import { Cart, Right, Shop, type Item, type Misc } from "./shop.mjs";
+import { Cart, Right, Shop, type ChainedShop, type Item, type LaterShop, type Misc, type Pending } from "./shop.mjs";
 
 const address = process.env["ADDRESS"]!;
 
@@ -26,9 +27,17 @@ check("records and enums arrive as their own classes", async (shop) => {
   const item: Item = { ...part, rights: Right.READ | Right.WRITE, place: { x: 1, y: 0.5 }, parts: [part] };
   assert.deepEqual(await shop.item({ value: item }), item);
   const start = "Item(price=Decimal('1.50'), size=<Size.SMALL: 's'>, rights=<Right.";
-  const seen = (await shop.seen()).replace(/\w+\|\w+/, "BOTH");
+  const seen = await shop.seen();
   const inner = `${start}READ: 1>, place=None, label={'text': 'tea'}, parts=[])`;
-  assert.equal(seen, `${start}BOTH: 3>, place=Point(x=1.0, y=0.5), label={'text': 'tea'}, parts=[${inner}])`);
+  assert.equal(seen, `${start}ALL: 3>, place=Point(x=1.0, y=0.5), label={'text': 'tea'}, parts=[${inner}])`);
+});
+
+check("a record keeps the class and the fields of its subclass", async (shop) => {
+  const offer = await shop.offer({ item: part });
+  assert.deepEqual(offer, { ...part, label: { text: "sale" } });
+  offer.price = "2";
+  await shop.item({ value: offer });
+  assert.match(await shop.seen(), /^Offer\(price=Decimal\('2'\), .*'color': 'red'.*, discount=30\)$/);
 });
 
 check("all other types make the round trip", async (shop) => {
@@ -121,4 +130,87 @@ test("later returns typed placeholders", async () => {
   });
   assert.deepEqual([total.get(), item.get(), mixed.get()], [3, part, "(5, 2, 3, (), 4)"]);
   assert.equal(item.get(), item.get());
+});
+
+function later<T>(work: (shop: ChainedShop) => T | Promise<T>): Promise<T> {
+  return Instance.later(address, [], {}, (server) => work(Shop.later(server)));
+}
+
+test("any result is an argument, also inside a dict or record", async () => {
+  const results = await later((shop) => {
+    const seven = shop.integer({ value: 7 });
+    const inner = shop.item({ value: part });
+    const place = { x: shop.real({ value: 0.5 }), y: 1 };
+    return {
+      integer: shop.integer({ value: seven }),
+      named: shop.by_name({ value: { a: seven } }),
+      keyed: shop.by_number({ value: new Map([[seven, "a"]]) }),
+      untyped: shop.untyped({ value: [{ seven }] }),
+      item: shop.item({ value: { ...part, place, parts: [inner, part] } }),
+    };
+  });
+  assert.deepEqual(results.keyed.get(), new Map([[7, "a"]]));
+  const item = { ...part, place: { x: 0.5, y: 1 }, parts: [part, part] };
+  const expected = { integer: 7, named: { a: 7 }, keyed: {}, untyped: [{ seven: 7 }], item };
+  assert.equal(JSON.stringify(results), JSON.stringify(expected));
+});
+
+test("a placeholder is not a value", async () => {
+  await later(async (shop) => {
+    const seen = shop.seen();
+    assert.equal(inspect(seen), "[placeholder for the result of seen]");
+    // @ts-expect-error
+    if (seen) shop.cart();
+    return seen;
+  });
+  // @ts-expect-error
+  void ((shop: ChainedShop) => shop.integer({ value: shop.seen() }));
+  // @ts-expect-error
+  void ((shop: ChainedShop) => shop.real({ value: 1 }) + 1);
+  for (const work of [
+    (shop: ChainedShop) => assert.throws(() => `${shop.seen()}`),
+    (shop: ChainedShop) => assert.throws(() => JSON.stringify(shop.cart())),
+    async (shop: ChainedShop) => (await shop.seen()) && shop.cart(),
+    async (shop: ChainedShop) => (await shop.cart()).total(),
+  ]) {
+    await assert.rejects(later<unknown>(work), /cannot (use|await) the placeholder for the result of (seen|cart)/);
+    await assert.rejects(Shop.fakeLater<unknown>({}, work), /cannot (use|await) the placeholder/);
+  }
+});
+
+test("whoever implements the interface for later gets plain arguments", async () => {
+  class Known implements Pending<number> {
+    get = () => 2;
+  }
+  const halve = (shop: Pick<LaterShop, "real">) => shop.real({ value: 1 });
+  assert.equal(halve({ real: ({ value }) => ({ get: () => value / 2 }) }).get(), 0.5);
+  assert.equal(halve({ real: () => new Known() }).get(), 2);
+  const last = await later((shop) => {
+    let result = shop.real({ value: 3 });
+    const plain: LaterShop = shop;
+    result = halve(plain satisfies ChainedShop);
+    return result;
+  });
+  assert.equal(last.get(), 1);
+});
+
+test("the fake for with also serves later", async () => {
+  const cart: Cart = { total: async () => 3, [Symbol.dispose]() {} };
+  const fake: Partial<Shop> = {
+    cart: async () => cart,
+    total_of: async (args) => Number(args.cart === cart),
+    by_name: async ({ value }) => Object.assign(value, { count: Object.keys(value).length, [`${value["a"]}`]: 0 }),
+  };
+  const [first, second, same] = await Shop.fakeLater(fake, (shop) => {
+    const value = { a: shop.cart().total() };
+    const named = shop.by_name({ value });
+    Object.assign(value, { late: 1 });
+    return [named, shop.by_name({ value: named }), shop.total_of({ cart: shop.cart() })] as const;
+  });
+  assert.deepEqual([first.get(), second.get(), same.get()], [{ a: 3, count: 1, 3: 0 }, { a: 3, count: 3, 3: 0 }, 1]);
+  let calls: Pending<unknown>[] = [];
+  const failed = Shop.fakeLater(fake, (shop) => (calls = [shop.cart().total(), shop.seen(), shop.cart().total()]));
+  await assert.rejects(failed, /cannot call seen: the fake of the instance has no such method/);
+  assert.equal(calls[0]!.get(), 3);
+  assert.throws(() => calls[2]!.get(), /did not run/);
 });
