@@ -40,8 +40,8 @@ pub fn typescript(description: &Description, options: &Options) -> String {
     )
 }
 
-/// Returns the three interfaces of the server or of a class, and the classes that implement them. `kinds` lists the class
-/// and those that derive from it, and is empty for the server.
+/// Returns the three interfaces of the server or of a class, and the classes that implement them. `kinds` lists
+/// the class and those that derive from it, and is empty for the server.
 ///
 /// An interface repeats its inherited methods, because `extends` would not compile if one of them is hidden by a method
 /// with other parameters. TypeScript compares the members anyway.
