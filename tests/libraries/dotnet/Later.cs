@@ -19,6 +19,24 @@ internal static class Later
         Small,
     }
 
+    internal interface IShop
+    {
+        Task<ICart> Cart();
+
+        double Total(ICart cart);
+
+        Task<double> Sum(double[] numbers);
+
+        void Note(string text);
+
+        Task Unknown();
+    }
+
+    internal interface ICart
+    {
+        Task<double> Put(int count, double price);
+    }
+
     private static void Main(string[] words)
     {
         _isAsync = words[1] == "async";
@@ -27,6 +45,9 @@ internal static class Later
         {
             case "results":
                 Results();
+                break;
+            case "arguments":
+                Arguments();
                 break;
             case "enums":
                 Console.WriteLine(Run(new Zhit(_address), shop => shop.Call("cart").Call("pack", Size.Large)).Get());
@@ -68,6 +89,26 @@ internal static class Later
         Console.WriteLine(string.Join(" ", results.Item1.Select(one => one.Get<double>())));
         Console.WriteLine(results.Item2.Get<double[]>().Sum() + " " + results.Item2.Get<List<double>>()[0] + " " + results.Item3.Get<double[]>()[1]);
         Console.WriteLine(File.ReadAllText("log").Trim());
+    }
+
+    private static void Arguments()
+    {
+        var results = Run(new Zhit(_address), server =>
+        {
+            var shop = server.As<IShop>();
+            var cart = shop.Call(s => s.Cart());
+            var first = cart.Call(c => c.Put(4, 0.5));
+            var second = cart.Call("put", 3, new Zhit.Named("price", first));
+            shop.Call(s => s.Note("typed"));
+            return new[]
+            {
+                server.Call("sum", new List<object> { first, second, 0.5 }),
+                shop.Call(s => s.Sum(new[] { first.Value, (double)second.Value, shop.Call(t => t.Total(cart.Value)).Value })),
+                server.Call("sum", server.Call("twice", OneAndTwo)),
+            };
+        });
+        Console.WriteLine(string.Join(" ", results.Select(one => one.Value)) + ", " + results[0]);
+        Report(() => Run(new Zhit(_address), server => server.As<IShop>().Call(s => s.Unknown())));
     }
 
     // Runs a Hit for each line of the input.
@@ -121,6 +162,11 @@ internal static class Later
         Report(() => Run(new Zhit(_address), shop => shop.Call("work", new Progress<Zhit.Progress>())));
         Report(() => Run(new Zhit(_address), shop => shop.Call("work", new CancellationToken(true))));
         Report(() => Run(new Zhit(_address), shop => shop.Call("total", shop)));
+        Report(() => Run(new Zhit(_address), shop => shop.Call("note", "cart " + shop.Call("cart"))));
+        Report(() => Run(new Zhit(_address), shop => Convert.ToInt32(shop.Call("cart"), null)));
+        Report(() => Run(new Zhit(_address), shop => shop.As<ICart>().Call(c => c.Put(1, shop.Call("sum").As<double>().Value + 1))));
+        Report(() => Run(new Zhit(_address), shop => shop.As<IShop>().Call(s => s.Total(s.Cart().Result))));
+        Report(() => Run(new Zhit(_address), shop => shop.As<IShop>().Call(s => s.Total(null) + 1)));
         Report(() => Run(new Zhit(_address, ttl: "1m"), shop => 0));
         Report(() => Run(new Zhit(_address, hit: "key"), shop => 0));
         Report(() => Run(new Zhit(_address), shop => (escaped = shop.Call("cart")).Get()));

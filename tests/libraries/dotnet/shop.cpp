@@ -1,4 +1,4 @@
-// The C++ server of test_later.py, test_sessions.py and test_commits.py. Like their Python class, it records in the file "log" what has run.
+// The C++ server of test_later.py, test_exact.py, test_sessions.py and test_commits.py. It records in the file "log" what has run.
 
 #include "zhit.hpp"
 #include <cstdint>
@@ -14,6 +14,11 @@ struct Cart {
     ~Cart() { note("destroyed"); }
 };
 struct Journal {};
+enum class Moved : std::uint8_t { list = 1, read = 2, write = 4 };
+struct Line {
+    int count;
+    int price;
+};
 } // namespace
 
 int main() {
@@ -31,6 +36,13 @@ int main() {
         }
         return numbers;
     });
+    server.record<Line>("Line").field("count", &Line::count).field("price", &Line::price);
+    server.function("add(lines)", [](const std::vector<Line> &lines) { return lines.at(0).count * lines.at(0).price; });
+    server.enumeration<Moved>("Moved").flags().value("list", Moved::list).value("read", Moved::read).value("write", Moved::write);
+    server.function("moved(bits)", [](int bits) { return static_cast<Moved>(bits); });
+    server.function("twoMoved(bits)", [](int bits) { return std::pair(static_cast<Moved>(bits), static_cast<Moved>(bits)); });
+    server.generator("allMoved()", [] { return std::vector{Moved::read}; });
+    server.function("bits(flags)", [](Moved flags) { return static_cast<int>(flags); });
     server.function("note(text)", [](const std::string &text) { note(text); });
     server.function("fail()", [] { throw std::runtime_error("sold out"); });
     server.type<Journal>("Journal", [](Journal *journal) {

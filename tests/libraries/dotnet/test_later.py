@@ -49,6 +49,16 @@ def test_calls_copy_their_arguments_and_use_earlier_results(site, language, runt
         assert run(site, "results", address, mode=mode, runtime=runtime) == ["4 4 100000 5000 100000", "200012 14 4", ending]
 
 
+@pytest.mark.parametrize("runtime", RUNTIMES)
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_any_result_is_an_argument_of_typed_and_untyped_calls(site, language, runtime):
+    serve(site, language)
+    values, unknown = run(site, "arguments", listen(site), runtime=runtime)
+    assert values == "10.5 18 6, the placeholder of sum"
+    assert unknown.startswith("MissingMethodException: cannot call IShop.Unknown")
+    assert log(site).count("typed") == 1
+
+
 @pytest.mark.parametrize(
     ("language", "name", "large"), [("python", "factory", "0"), pytest.param("c++", "", "7", marks=pytest.mark.needs("c++"))]
 )
@@ -118,6 +128,11 @@ def test_misuse_is_refused_before_anything_is_sent(site, mode, runtime):
         *(f"ArgumentException: cannot call {name} later with a Stream, Into or IProgress" for name in ("read", "write", "work")),
         "ArgumentException: cannot call work later with a CancellationToken",
         "ArgumentException: cannot send argument 1 of total: it stands for the server",
+        "InvalidOperationException: cannot turn the placeholder of cart into text",
+        "InvalidCastException",
+        "InvalidOperationException: cannot get the result of sum: its block has not run yet",
+        "ArgumentException: cannot queue IShop.Total: an argument uses s",
+        "ArgumentException: cannot queue this expression",
         *["InvalidOperationException: cannot run later in a session"] * 2,
         "InvalidOperationException: cannot get the result of cart: its block has not run yet",
         "InvalidOperationException: cannot get the result of cart: it did not run",

@@ -4,6 +4,7 @@ public sealed class Generator : IDisposable
     private readonly Lease _lease;
     private readonly Batches _batches; // Null if each item takes one request.
     private bool _isDone;
+    private bool _hasFlags; // Whether the caller's type for the items has any.
     private Exception _interruption; // Why a batch was lost, if one was. The generator cannot continue after that.
 
     internal Generator(Lease lease, bool hasBatches)
@@ -24,7 +25,7 @@ public sealed class Generator : IDisposable
     {
         using (Unfinished())
         {
-            while (StepAsync(false, cancellationToken).GetAwaiter().GetResult())
+            while (StepAsync<T>(false, cancellationToken).GetAwaiter().GetResult())
             {
                 yield return CurrentAs<T>();
             }
@@ -46,7 +47,7 @@ public sealed class Generator : IDisposable
     /// <returns>False at the end.</returns>
     public Task<bool> MoveNextAsync(CancellationToken cancellationToken = default(CancellationToken))
     {
-        return StepAsync(true, cancellationToken);
+        return StepAsync<object>(true, cancellationToken);
     }
 
     /// <summary>Releases the generator and any handles in its unread items. The server learns of this with the next call.</summary>
@@ -92,7 +93,7 @@ public sealed class Generator : IDisposable
     // A batch of 0 asks for a single item.
     private async Task<ReplyReader> NextAsync(int batch, bool isAsync, CancellationToken token)
     {
-        var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+        var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token, AcceptsMembers = _hasFlags };
         if (_interruption != null)
         {
             throw new InvalidOperationException(
@@ -120,8 +121,9 @@ public sealed class Generator : IDisposable
         return Conversion.To<T>(Current, "the item of a generator", "");
     }
 
-    private async Task<bool> StepAsync(bool isAsync, CancellationToken token)
+    internal async Task<bool> StepAsync<T>(bool isAsync, CancellationToken token)
     {
+        _hasFlags = Target<T>.HasFlags;
         if (_isDone)
         {
             return false;

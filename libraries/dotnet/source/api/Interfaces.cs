@@ -39,6 +39,7 @@ public Task CheckAsync<T>(CancellationToken cancellationToken = default(Cancella
 /// <param name="name">The namespace and name of the main interface, such as "Shop.IPdf".</param>
 /// <param name="forFramework">Writes C# 5 for .NET Framework.</param>
 /// <returns>The text of a source file.</returns>
+/// <exception cref="NotSupportedException">Two of the server's types have one name, or the client cannot call a method by its name.</exception>
 public string WriteInterfaces(string name, bool forFramework = false)
 {
     if (!Regex.IsMatch(NotNull(name, "name"), @"\A((?!\d)\w+\.)+(?!\d)\w+\z") || name.Split('.').Any(part => part == "Zhit" || Identifiers.Escape(part) != part))
@@ -46,7 +47,7 @@ public string WriteInterfaces(string name, bool forFramework = false)
         throw new ArgumentException("cannot name the interface " + name + ": write a namespace and a name, such as Shop.IPdf, without Zhit or keywords");
     }
 
-    return SourceWriter.Run(AskCatalogAsync(true, false, CancellationToken.None).GetAwaiter().GetResult(), name, forFramework);
+    return SourceWriter.Run(AskCatalogAsync(true, false, CancellationToken.None, withDocs: true).GetAwaiter().GetResult(), name, forFramework);
 }
 
 /// <summary>Lets <see cref="Check{T}"/> also compare this interface with the annotations of a Python class.</summary>
@@ -72,9 +73,52 @@ public sealed class PythonClassAttribute : Attribute
     /// <summary>Gets or sets a value indicating whether the class is a named tuple.</summary>
     public bool IsNamedTuple { get; set; }
 
+    internal string Kind
+    {
+        get { return IsNamedTuple ? "namedtuple" : "dataclass"; }
+    }
+
     internal static PythonClassAttribute Of(Type type)
     {
         return (PythonClassAttribute)GetCustomAttribute(type, typeof(PythonClassAttribute));
+    }
+
+    internal Marker Mark(Dictionary<string, object> fields)
+    {
+        return new Marker(Kind, fields, new Dictionary<string, object> { { "class", Name } });
+    }
+}
+
+/// <summary>Says that flags have the server's names, as <see cref="PythonClassAttribute"/> does. They then refuse a number with another name.</summary>
+[AttributeUsage(AttributeTargets.Enum)]
+public sealed class MirrorAttribute : Attribute
+{
+}
+
+/// <summary>
+/// In a private field of a record, this keeps the Python subclass and any further fields that the server has sent, so that they go back with
+/// the record and its copies. It does not affect the record's equality.
+/// </summary>
+public struct Origin : IEquatable<Origin>
+{
+    internal Marker Marker; // It has only the further fields. Null if the server has sent nothing beyond the record.
+
+    /// <inheritdoc/>
+    public bool Equals(Origin other)
+    {
+        return true;
+    }
+
+    /// <inheritdoc/>
+    public override bool Equals(object obj)
+    {
+        return obj is Origin;
+    }
+
+    /// <inheritdoc/>
+    public override int GetHashCode()
+    {
+        return 0;
     }
 }
 

@@ -16,4 +16,9 @@ public sealed class Marker
 
     /// <summary>Gets its other keys, such as "class" or "shape".</summary>
     public IReadOnlyDictionary<string, object> Details { get; private set; }
+
+    internal Marker With(object value)
+    {
+        return new Marker(Kind, value, (Dictionary<string, object>)Details);
+    }
 }

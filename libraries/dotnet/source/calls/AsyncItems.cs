@@ -36,7 +36,7 @@ private sealed class AsyncItems<T> : IAsyncEnumerable<T>
 
         public async ValueTask<bool> MoveNextAsync()
         {
-            return await (await _started.ConfigureAwait(false)).MoveNextAsync(_token).ConfigureAwait(false);
+            return await (await _started.ConfigureAwait(false)).StepAsync<T>(true, _token).ConfigureAwait(false);
         }
 
         public async ValueTask DisposeAsync()

@@ -1,7 +1,14 @@
 // What a placeholder needs of QueuedCalls, which is private.
 internal interface IQueuedCalls
 {
-    Placeholder Add(int target, string method, object[] arguments);
+    bool IsSealed { get; }
+
+    // Both return the index of the call.
+    int Add(int target, string method, object[] arguments);
+
+    int Add(int target, LambdaExpression call, bool hasFlags);
+
+    string NameOf(int index);
 
     T ResultOf<T>(int index);
 }
@@ -11,7 +18,7 @@ private sealed class QueuedCalls : IQueuedCalls
 {
     private readonly Zhit _hit;
     private readonly List<Entry> _entries = new List<Entry>(); // Also the lock: a block may queue calls from several threads.
-    private bool _isSealed;
+    private volatile bool _isSealed;
     private Exception _failure; // What Later has thrown.
 
     public QueuedCalls(Zhit hit)
@@ -24,14 +31,21 @@ private sealed class QueuedCalls : IQueuedCalls
     // Applies to the calls without a reply.
     public bool MayHaveRun { get; set; }
 
-    public bool WantsCatalog
+    public bool IsSealed
     {
-        get { return _entries.Exists(entry => entry.Request.WantsCatalog); }
+        get { return _isSealed; }
     }
 
-    public bool HasEnums
+    public bool WantsCatalog
     {
-        get { return _entries.Exists(entry => entry.Request.HasEnumGaps); }
+        get { return _entries.Exists(entry => entry.Typed != null || entry.Request.WantsCatalog); }
+    }
+
+    // Returns whether the server must be asked for its signatures. `known` may be null.
+    public bool NeedsNewer(Catalog known)
+    {
+        return _entries.Exists(entry => entry.Typed == null ? known == null && entry.Request.HasEnumGaps
+            : known == null || !entry.Typed.BindIn(known, entry.Target == 0).IsCallable);
     }
 
     // Returns the server's placeholder.
@@ -41,24 +55,30 @@ private sealed class QueuedCalls : IQueuedCalls
         request.AddArguments(arguments);
         request.FillGaps(Catalog.None, false); // Only a Python class takes arguments here.
         Token = request.Token;
-        return Append(request);
+        RefuseStreams(request);
+        return new Placeholder(this, Append(new Entry { Request = request }));
     }
 
-    public Placeholder Add(int target, string method, object[] arguments)
+    public int Add(int target, string method, object[] arguments)
     {
         var request = new RequestWriter(_hit, "method", method, null) { Calls = this };
-        if (target > 0)
-        {
-            request.AddOf(target);
-        }
+        Complete(request, target, arguments);
+        return Append(new Entry { Request = request });
+    }
 
-        request.AddArguments(arguments);
-        if (request.Token.CanBeCanceled)
-        {
-            throw new ArgumentException("cannot call " + method + " later with a CancellationToken: the calls travel together; pass it to Later");
-        }
+    public int Add(int target, LambdaExpression call, bool hasFlags)
+    {
+        var typed = new TypedCall(this, call);
+        var request = new RequestWriter(_hit, "method", typed.Operation.Name.Usual, null) { Calls = this, AcceptsMembers = hasFlags };
+        return Append(new Entry { Request = request, Target = target, Typed = typed, Drafts = request.Draft(typed.Arguments) });
+    }
 
-        return Append(request);
+    public string NameOf(int index)
+    {
+        lock (_entries)
+        {
+            return _entries[index].Name;
+        }
     }
 
     public void Seal()
@@ -74,11 +94,18 @@ private sealed class QueuedCalls : IQueuedCalls
         var all = new RequestWriter(_hit, "do", "all", null);
         foreach (var entry in _entries)
         {
+            if (entry.Typed != null)
+            {
+                Bind(entry, catalog);
+            }
+
             entry.Request.FillGaps(catalog, false);
             all.AddMessage(entry.Request);
+            entry.Request = null; // A placeholder must not keep the arguments in memory.
+            entry.Typed = null;
+            entry.Drafts = null;
         }
 
-        _entries.ForEach(entry => entry.Request = null); // A placeholder must not keep the arguments in memory.
         return all;
     }
 
@@ -140,7 +167,7 @@ private sealed class QueuedCalls : IQueuedCalls
             var entry = _entries[index];
             if (entry.Reply == null)
             {
-                var cause = _failure == null ? "its block has not run yet; return the placeholder from the block, and read it afterwards"
+                var cause = _failure == null ? "its block has not run yet; pass the placeholder itself, read it after the block, or use With"
                     : (entry.HasFailed ? "it failed: " : MayHaveRun ? "it may have run: " : "it did not run: ") + _failure.Message;
                 throw new InvalidOperationException("cannot get the result of " + entry.Name + ": " + cause, _failure);
             }
@@ -151,22 +178,56 @@ private sealed class QueuedCalls : IQueuedCalls
         }
     }
 
-    private Placeholder Append(RequestWriter request)
+    private static void Complete(RequestWriter request, int target, object[] arguments)
+    {
+        if (target > 0)
+        {
+            request.AddOf(target);
+        }
+
+        request.AddArguments(arguments);
+        if (request.Token.CanBeCanceled)
+        {
+            throw new ArgumentException("cannot call " + request.Name + " later with a CancellationToken: the calls travel together; pass it to Later");
+        }
+
+        RefuseStreams(request);
+    }
+
+    private static void RefuseStreams(RequestWriter request)
     {
         if (request.Source != null || request.Into != null || request.Progress != null)
         {
             throw new ArgumentException("cannot call " + request.Name + " later with a Stream, Into or IProgress: pass a byte[], or use Call");
         }
+    }
 
+    private void Bind(Entry entry, Catalog catalog)
+    {
+        if (catalog == Catalog.None) // Without signatures, an omitted argument would arrive as None.
+        {
+            throw new InvalidOperationException(
+                "cannot call " + entry.Typed.Operation.Title + " later: the server lists no methods before it is opened; call it by name, or use With");
+        }
+
+        var binding = entry.Typed.BindIn(catalog, entry.Target == 0);
+        entry.Request.Bind(binding);
+        Complete(entry.Request, entry.Target, binding.Arrange(entry.Drafts));
+        entry.Request.AddNames(binding.Operation.Checks.OnCall(_hit, binding));
+    }
+
+    private int Append(Entry entry)
+    {
+        entry.Name = entry.Request.Name;
         lock (_entries)
         {
             if (_isSealed)
             {
-                throw new InvalidOperationException("cannot call " + request.Name + ": its block has already returned; make all calls within the block");
+                throw new InvalidOperationException("cannot call " + entry.Name + ": its block has already returned; make all calls within the block");
             }
 
-            _entries.Add(new Entry { Name = request.Name, Request = request });
-            return new Placeholder(this, _entries.Count - 1);
+            _entries.Add(entry);
+            return _entries.Count - 1;
         }
     }
 
@@ -174,6 +235,9 @@ private sealed class QueuedCalls : IQueuedCalls
     {
         public string Name;
         public RequestWriter Request;
+        public TypedCall Typed; // Null for a call by name, whose request is already complete. Only a typed call uses the next two fields.
+        public int Target;
+        public object[] Drafts;
         public ReplyReader Reply; // Null unless the call has returned.
         public bool HasFailed;
         public Lazy<object> Value;

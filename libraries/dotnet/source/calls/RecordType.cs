@@ -12,6 +12,8 @@ private sealed class RecordType
     private readonly Type _type;
     private readonly ConstructorInfo _constructor; // A struct may have none.
     private readonly Compiled<object[]> _fromValues;
+    private readonly FieldInfo _origin; // Null unless the type has an Origin.
+    private volatile bool _hasOrigins; // Spares most records the lookup.
     private volatile Tuple<string[], int[]> _lastPlaces; // Caches the last result of PlacesIn, because a list's records have the same keys.
 
     private RecordType(Type type)
@@ -31,6 +33,7 @@ private sealed class RecordType
         Positional = isPositional ? Fields.Take(parameters.Length).ToArray() : null;
         Name = type.Name;
         PythonClass = PythonClassAttribute.Of(type);
+        _origin = Array.Find(type.GetFields(BindingFlags.NonPublic | BindingFlags.Instance), field => field.FieldType == typeof(Origin));
         FromColumns = new Compiled<Array[]>(CodeForColumns);
         _fromValues = new Compiled<object[]>(values => CodeForRecord(
             i => Compiled.Item(values, i, Fields[i].Declared), i => Expression.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
@@ -59,9 +62,16 @@ private sealed class RecordType
         return Create(Fields.Select((field, i) => i < items.Count ? Conversion.ToItem(items[i], field.Declared, field.Name.Own) : Type.Missing).ToArray());
     }
 
-    public object FromPairs(List<KeyValuePair<object, object>> pairs)
+    // `marker` is null for a plain dictionary.
+    public object FromPairs(List<KeyValuePair<object, object>> pairs, Marker marker)
     {
-        return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray());
+        return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray(), marker);
+    }
+
+    // Returns what the server has sent beyond this type, as a marker with the further fields. Returns null if there was nothing.
+    public Marker OriginOf(object record)
+    {
+        return _hasOrigins ? ((Origin)_origin.GetValue(record)).Marker : null;
     }
 
     public object FromMembers(Dictionary<string, object> members)
@@ -75,7 +85,7 @@ private sealed class RecordType
             values[count++] = member.Value;
         }
 
-        return FromNamed(keys, values);
+        return FromNamed(keys, values, null);
     }
 
     // Returns the index of each field's key, or -1. It ignores further keys, so that a server can add fields.
@@ -106,7 +116,7 @@ private sealed class RecordType
         return member is FieldInfo || ((PropertyInfo)member).CanWrite || CollectionProperty.Of(member) != null;
     }
 
-    private object FromNamed(string[] keys, object[] values)
+    private object FromNamed(string[] keys, object[] values, Marker marker)
     {
         var places = PlacesIn(keys);
         var converted = new object[places.Length];
@@ -120,7 +130,22 @@ private sealed class RecordType
             converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Declared, keys[places[i]]);
         }
 
-        return Create(converted);
+        var record = Create(converted);
+        var isSameKind = PythonClass == null ? marker == null : marker != null && marker.Kind == PythonClass.Kind;
+        if (_origin != null && isSameKind && (keys.Length > places.Count(place => place >= 0) || (marker != null && HasOtherDetails(marker))))
+        {
+            var further = Enumerable.Range(0, keys.Length).Except(places).Where(i => keys[i] != null).ToDictionary(i => keys[i], i => values[i]);
+            _origin.SetValue(record, new Origin { Marker = marker == null ? new Marker("dict", further, null) : marker.With(further) });
+            _hasOrigins = true;
+        }
+
+        return record;
+    }
+
+    // A subclass has another name, and an instance may have attributes besides its fields.
+    private bool HasOtherDetails(Marker marker)
+    {
+        return marker.Details.Count > 1 || !PythonClass.Name.Equals(Member(marker.Details, "class"));
     }
 
     // Both functions take the index of a field.

@@ -53,16 +53,25 @@ private sealed class Target
             return false;
         }
 
-        var record = RecordType.Of(type);
-        var parts = type.HasElementType ? new[] { type.GetElementType() }
-            : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Declared);
-        return Array.TrueForAll(parts, part => IsTyped(part, seen));
+        return Array.TrueForAll(PartsOf(type), part => IsTyped(part, seen));
+    }
+
+    public static bool HasFlags(Type type, HashSet<Type> seen)
+    {
+        return type.IsEnum ? EnumType.Of(type).IsFlags : seen.Add(type) && (seen.Count > MaxTypes || Array.Exists(PartsOf(type), part => HasFlags(part, seen)));
     }
 
     // Takes an array of ItemType.
     public object Collect(Array items)
     {
         return _collect == null ? items : _collect.Value(new object[] { items });
+    }
+
+    private static Type[] PartsOf(Type type)
+    {
+        var record = RecordType.Of(type);
+        return type.HasElementType ? new[] { type.GetElementType() }
+            : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Declared);
     }
 
     // Instantiates the generic `collection` with the type arguments of `wanted`. Returns null unless the result is assignable to `wanted`.
@@ -78,4 +87,5 @@ private sealed class Target
 private static class Target<T>
 {
     public static readonly bool IsTyped = Target.IsTyped(typeof(T), new HashSet<Type>());
+    public static readonly bool HasFlags = Target.HasFlags(typeof(T), new HashSet<Type>());
 }

@@ -54,7 +54,7 @@ private async Task<T> RunBlockAsync<T>(Func<Placeholder, T> block, object[] argu
 
         RequireUnused();
         var catalog = calls.WantsCatalog ? KnownCatalog() : null;
-        if (catalog == null && calls.HasEnums)
+        if (calls.NeedsNewer(catalog))
         {
             catalog = await ListInOtherHitAsync(isAsync, calls.Token).ConfigureAwait(false);
         }
@@ -87,7 +87,7 @@ private void RequireUnused()
     }
 }
 
-// An enum needs the signatures. In this Hit, `list` would make a Python factory create the instance, and `open` would then fail.
+// An enum or a typed call needs the signatures. In this Hit, `list` would make a Python factory create the instance, and `open` would then fail.
 private async Task<Catalog> ListInOtherHitAsync(bool isAsync, CancellationToken token)
 {
     var options = Encoding.UTF8.GetString(_options);

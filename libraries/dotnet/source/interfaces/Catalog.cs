@@ -9,16 +9,18 @@ private sealed class Catalog
     public readonly List<string> Classes;
     public readonly ILookup<string, string> Bases;
     public readonly List<string> Errors;
+    public readonly Listed Types;
     public readonly bool IsNative;
     public readonly bool HasAnnotations;
 
     private readonly ILookup<string, Listed> _declared; // By "Owner.method".
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
+    private readonly ConcurrentDictionary<Type, string> _classes = new ConcurrentDictionary<Type, string>();
 
     // Takes the reply's `value`, `records` and `types`. A C server always sends `types`, and a Python server only with its annotations.
     public Catalog(object value, object records, object exactTypes)
     {
-        var types = new Listed(exactTypes ?? new Dictionary<string, object>());
+        var types = Types = new Listed(exactTypes ?? new Dictionary<string, object>());
         var methods = Parse(value);
         var plainRecords = Parse(records ?? new List<object>());
         HasAnnotations = "python".Equals(types["language"]);
@@ -43,6 +45,12 @@ private sealed class Catalog
     public Binding Bind(Operation operation, string owner)
     {
         return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
+    }
+
+    // Returns the class that an interface stands for, where no handle says so.
+    public string ClassOf(Type type)
+    {
+        return _classes.GetOrAdd(type, one => Comparison.ClassFor(one, Owners.ToList(), this));
     }
 
     // Returns the class, and then all its ancestors.

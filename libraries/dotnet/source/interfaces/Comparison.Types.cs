@@ -150,7 +150,7 @@ private bool FitsEnum(Type type, Enumeration theirs, bool isInteger, bool isSent
         : type == typeof(string) ? isSent || !theirs.IsFlags : isInteger && (isSent || theirs.IsFlags));
 }
 
-// The receiver must know each member of the sender. Flags travel as numbers, except to a C server.
+// The receiver must know each member of the sender. Flags must have the same numbers, except on their way to a C server.
 private void CompareMembers(Type type, Enumeration theirs, bool isSent)
 {
     var own = EnumType.Of(type);
@@ -207,7 +207,7 @@ private bool FitsHandle(Type type, string owner, bool isSent)
     if (Remote.IsInterface(type))
     {
         var derived = _catalog.Classes.Where(one => isSent && _catalog.Lineage(one).Contains(owner));
-        CompareMethods(type, ClassFor(type, new[] { owner }.Union(derived).ToList()));
+        CompareMethods(type, ClassFor(type, new[] { owner }.Union(derived).ToList(), _catalog));
     }
 
     return Remote.IsInterface(type) || type.IsAssignableFrom(typeof(Handle));

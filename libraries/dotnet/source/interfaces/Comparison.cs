@@ -24,6 +24,14 @@ private sealed class Comparison
         return comparison;
     }
 
+    // Returns the class with the name of the interface, or else the first one that has most of its methods.
+    public static string ClassFor(Type type, List<string> classes, Catalog catalog)
+    {
+        var name = new Spelling(type.Name, Spelling.OfInterface(type.Name), type);
+        var nearest = classes.OrderBy(owner => OperationsOf(type).Count(one => catalog.Bind(one, owner).Defect != null));
+        return name.AllIn(classes).Concat(nearest).FirstOrDefault() ?? name.Usual;
+    }
+
     private static IEnumerable<Operation> OperationsOf(Type type)
     {
         return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
@@ -75,14 +83,6 @@ private sealed class Comparison
             && OperationsOf(type).Any(one => one.Method.Name == method.Name && one.Method.DeclaringType.GetInterfaces().Contains(method.DeclaringType));
     }
 
-    // Returns the class with the name of the interface, or else the first one that has most of its methods.
-    private string ClassFor(Type type, List<string> classes)
-    {
-        var name = new Spelling(type.Name, Spelling.OfInterface(type.Name), type);
-        var nearest = classes.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
-        return name.AllIn(classes).Concat(nearest).FirstOrDefault() ?? name.Usual;
-    }
-
     private void CompareParameters(Operation operation, Binding binding)
     {
         var signature = binding.Signature;
@@ -121,7 +121,7 @@ private sealed class Comparison
 
         if (Remote.IsInterface(type))
         {
-            CompareMethods(type, ClassFor(type, _catalog.Owners.ToList()));
+            CompareMethods(type, _catalog.ClassOf(type));
             return;
         }
 

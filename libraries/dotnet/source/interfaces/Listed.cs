@@ -13,6 +13,12 @@ private sealed class Listed
         get { return Expect<string>(this["name"], "a name in the types"); }
     }
 
+    // Null unless the generator has asked for it, and the author has written one.
+    public string Doc
+    {
+        get { return this["doc"] as string; }
+    }
+
     public object this[string key]
     {
         get { return Member(_members, key); }
@@ -43,6 +49,7 @@ private sealed class Listed
 private sealed class Enumeration
 {
     public readonly string Name;
+    public readonly string Doc;
     public readonly string PythonClass;
     public readonly bool IsFlags;
     public readonly List<string> Names;
@@ -52,6 +59,7 @@ private sealed class Enumeration
     {
         var values = new ValueReader(null, Array.Empty<Array>(), false);
         Name = listed.Name;
+        Doc = listed.Doc;
         PythonClass = listed["class"] as string;
         IsFlags = listed.Has("flags");
         Names = listed.All("members").ConvertAll(member => member.Name);

@@ -2,7 +2,7 @@
 private sealed class TypeNames
 {
     public readonly SortedSet<string> Usings = new SortedSet<string>(StringComparer.Ordinal);
-    public readonly Dictionary<string, string> Own = new Dictionary<string, string>(); // The interfaces, records and enums.
+    public readonly Dictionary<string, string> Own; // The interfaces, records and enums.
     public readonly string Errors;
 
     private static readonly Dictionary<string, string> Primitives = new Dictionary<string, string>
@@ -20,11 +20,19 @@ private sealed class TypeNames
         _catalog = catalog;
         _isFramework = isFramework;
         _names = new Identifiers(root, "Zhit", "System", "FlagsAttribute");
+        var records = catalog.Records.Where(one => one.Parameters.Count > 0);
+        var all = catalog.Classes.Concat(records.Select(one => one.Name)).Concat(catalog.Enums.Select(one => one.Name)).ToList();
+        var twice = all.GroupBy(name => name).FirstOrDefault(group => group.Count() > 1);
+        if (twice != null)
+        {
+            throw new NotSupportedException("cannot write C# for " + twice.Key + ": the server has two types with this name; rename one");
+        }
+
+        // C# reserves types in lower case for its future keywords.
+        Own = _names.TakeAll(all, Identifiers.Pascal, (name, stem) => catalog.Classes.Contains(name) ? "I" + stem : stem)
+            .ToDictionary(pair => pair.Key, pair => Regex.IsMatch(pair.Value, @"\A[a-z]+\z") ? "@" + pair.Value : Identifiers.Escape(pair.Value));
         Own[""] = root;
-        catalog.Classes.ForEach(name => Own[name] = _names.Take("I" + Identifiers.Pascal(name)));
-        catalog.Records.FindAll(one => one.Parameters.Count > 0).ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
-        catalog.Enums.ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
-        Errors = _names.Take(Spelling.OfInterface(root) + "Errors");
+        Errors = _names.TakeAll(new[] { Spelling.OfInterface(root) + "Errors" }, name => name).Values.Single();
     }
 
     // Returns the shortest name for a type of .NET, and notes its namespace.
