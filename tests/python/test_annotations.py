@@ -11,11 +11,12 @@ import math
 import sys
 import typing
 from collections.abc import Iterable
-from types import FunctionType
+from types import FunctionType, ModuleType
 
 import pytest
 from support import equal
 from zhit._serve.session import Session
+from zhit._wire.messages import joined
 
 pytestmark = pytest.mark.modes("in_process", "python39", "python314")
 
@@ -99,7 +100,7 @@ def test_annotations_are_evaluated_only_on_request():
 
 
 def listed(cls, *accept):
-    return json.loads(Session(cls).answer(json.dumps({"do": "list", "accept": ["types", *accept]}).encode() + b"\n"))
+    return json.loads(joined(Session(cls).answer(json.dumps({"do": "list", "accept": ["types", *accept]}).encode() + b"\n")))
 
 
 def taking(hint, names):
@@ -124,16 +125,19 @@ def test_aliases_that_name_each_other_are_expanded_once(count, form):
 )
 def test_a_type_beyond_a_limit_is_an_error(wrap, count, limit):
     hint = functools.reduce(lambda inner, _: wrap(inner), range(count), int)
-    message = listed(taking(hint, {}))["error"]["message"]
+    message = listed(taking("Deep", {"Deep": hint}))["error"]["message"]
     assert message.startswith("cannot list the types of Search.find: ")
     assert f"({limit})" in message
 
 
-def test_the_deepest_type_and_a_long_chain_of_records_are_exact():
-    deepest = functools.reduce(lambda inner, _: list[inner], range(100), int)
-    chain = functools.reduce(lambda inner, number: typing.TypedDict(f"R{number}", {"next": inner}), range(400), deepest)
-    fields = [record["fields"][0]["type"] for record in listed(taking(chain, {}))["types"]["records"]]
-    equal(fields, ["int64" + "[]" * 100, *(f"R{number}" for number in range(399))])
+def test_the_deepest_type_and_a_long_chain_of_records_are_exact(monkeypatch):
+    monkeypatch.setitem(sys.modules, "chain", module := ModuleType("chain"))
+    module.R0 = functools.reduce(lambda inner, _: list[inner], range(100), int)
+    for number in range(400):
+        record = type(f"R{number + 1}", (), {"__annotations__": {"next": f"R{number}"}, "__module__": "chain"})
+        setattr(module, record.__name__, dataclasses.dataclass(record))
+    fields = [record["fields"][0]["type"] for record in listed(taking("R400", vars(module)))["types"]["records"]]
+    equal(fields, ["int64" + "[]" * 100, *(f"R{number}" for number in range(1, 400))])
 
 
 @dataclasses.dataclass

@@ -8,8 +8,8 @@
 
 namespace {
 
-enum class Colour { red, green };
-enum class Rights { read = 1, write = 2, remove = 4, all = 7 };
+enum class Colour : uint8_t { red, green };
+enum class Rights : uint8_t { read = 1, write = 2, remove = 4, all = 7 };
 using Blob = std::vector<std::byte>;
 
 struct Line {
@@ -107,11 +107,16 @@ Tree tree(int depth) {
 
 } // namespace
 
-int main() {
+int main() { // NOLINT(bugprone-exception-escape)
     zhit::server server;
     server.doc = "A \"store\".\nIt sells tea.";
     server.enumeration<Colour>("Colour", "A colour.").value("RED", Colour::red).value("GREEN", Colour::green);
-    server.enumeration<Rights>("Rights").flags().value("ALL", Rights::all).value("READ", Rights::read).value("WRITE", Rights::write).value("DELETE", Rights::remove);
+    server.enumeration<Rights>("Rights")
+        .flags()
+        .value("ALL", Rights::all)
+        .value("READ", Rights::read)
+        .value("WRITE", Rights::write)
+        .value("DELETE", Rights::remove);
     server.record<Line>("Line", "A line.").field("name", &Line::name).field("count", &Line::count).field("image", &Line::image);
     server.record<Tree>("Tree").field("branches", &Tree::branches);
     server.type<Cart>("Cart", "A cart.")
@@ -121,7 +126,7 @@ int main() {
         .method("add(number)", [](Cart &self, int64_t number) { return self.count += number % 10; }, "Adds.");
     server.function("ledger()", [] { return std::exchange(ledger, {}); }, "Empties the ledger.");
     server.function("fail(size)", [](int) { throw zhit::error("Failure", "as asked"); });
-    server.function("take_both(first, second)", [](Blob first, Blob second) { return take(std::pair(first, second)); });
+    server.function("take_both(first, second)", [](const Blob &first, const Blob &second) { return take(std::pair(first, second)); });
     server.function("numbers(size)", [](int size) -> const auto & { return stock = list_of(size, [](int64_t number) { return number; }); });
     server.function("take_numbers(value)", take<std::vector<int64_t>>);
     server.function("tree(depth)", tree).function("take_tree(value)", [](const Tree &) {});
