@@ -15,7 +15,7 @@ use super::guest::{Guest, HitCountGuard, Identity};
 struct LastingHit {
     /// The guest that opened it here, if that has a limit.
     counted: Option<HitCountGuard>,
-    /// Whoever used it last through this listener.
+    /// Its last user through this listener.
     user: Arc<Identity>,
     /// The number of the last client from this listener. Only the slot knows whether another one has followed.
     attach: Attach,
@@ -82,8 +82,8 @@ impl LastingHits {
         is_its_host && self.0.remove(&hit).is_some()
     }
 
-    /// Asks the brokers which sessions have ended, and to end those of revoked users. Forgets the sessions of a host
-    /// that has been unreachable for their ttl, and returns whether there were any.
+    /// Asks the brokers which sessions have ended, and ends the sessions of revoked users. Forgets the sessions of a
+    /// host that has been unreachable for their ttl, and returns whether there were any.
     pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
         let before = self.0.len();
         self.0.retain(|hit, lasting| {

@@ -321,7 +321,7 @@ impl Journal {
                     .unwrap_or("the error text was sent only to the client");
                 self.warn(now, seq, &format!("code {code}: {reason}"));
             }
-            // The server counts ordinary calls in its totals, but not those of a block.
+            // The server's totals leave out the calls of a block.
             let methods = call
                 .block
                 .as_ref()

@@ -85,7 +85,7 @@ pub enum CallKind {
 }
 
 impl Call {
-    /// What the request adds to each method's totals, if it `took` this long until `now`.
+    /// The request's share of each method's totals, if it `took` this long until `now`.
     pub(crate) fn work(&self, now: Moment, took: Duration, is_late: bool, has_crashed: bool) -> Vec<MethodWork> {
         let mut whole = MethodWork {
             name: self.method.clone(),

@@ -31,7 +31,7 @@ pub(super) struct Verified {
     chain: Vec<Issued>,
 }
 
-/// What a block of the file contains.
+/// The content of a block.
 enum Part {
     Authority(TrustAnchor<'static>, Certificate),
     List(RevocationList),

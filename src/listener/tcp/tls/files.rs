@@ -1,4 +1,4 @@
-//! What the readers of a listener's three files have in common.
+//! Shared code for reading a listener's certificate, key and CA file.
 
 use std::path::Path;
 

@@ -18,7 +18,7 @@ const END: &str = "-----END ";
 /// The start of a whole PEM file in base64, as in a secret of Kubernetes.
 const ENCODED_BEGIN: &str = "LS0tLS1CRUdJTi";
 
-/// A word of this many base64 characters is no prose. A full line of a block has 64.
+/// A word of this many base64 characters counts as data. A full line of a block has 64.
 const DATA_LENGTH: usize = 60;
 
 /// Two dashes, if they were decoded as UTF-16 although they are ASCII or have the other byte order.
@@ -31,7 +31,7 @@ const CONVERT_DER: &str =
     "convert a revocation list with openssl crl -inform DER, or a certificate with openssl x509 -inform DER";
 const CONVERT_TEXT: &str = "convert each part to UTF-8 with iconv before you join them";
 
-/// What makes a file unusable, and how to repair it.
+/// The reason why a file is unusable, and the repair.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flaw {
     pub(super) line: usize,
@@ -132,7 +132,7 @@ fn has_der(bytes: &[u8]) -> bool {
     })
 }
 
-/// The position of the first marker that begins a block, as opposed to one that a comment mentions.
+/// The position of the first marker that begins a block. A comment may mention a marker too.
 fn find_begin(text: &str) -> Option<usize> {
     text.match_indices(BEGIN).map(|(at, _)| at).find(|&at| {
         let after = text[at + BEGIN.len()..]
