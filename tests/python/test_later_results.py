@@ -177,6 +177,7 @@ def test_flags_have_their_members_only_on_request(request, server):
     [
         (3, ["READ", 1, "WRITE", 2], True),
         (3, ["READ", 1, "WRITE", 2, "ALL", 3], True),
+        (3, ["Read", 1, "write", 2], True),
         (6, ["READ", 2, "WRITE", 4], False),
         (3, ["READ", 2, "WRITE", 1], False),
         (5, ["READ", 1, "APPEND", 4], False),

@@ -6,7 +6,7 @@ use super::fields;
 use super::limits::{METHOD_BYTES_MAX, METHODS_COUNTED_MAX};
 
 /// The name under which methods beyond the limit are counted. No real method can have it.
-const OTHER_METHODS: &str = "(other)";
+pub const OTHER_METHODS: &str = "(other)";
 
 /// Totals for the finished calls to one method.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]

@@ -162,6 +162,8 @@ class _InMemory(Namer):
         if thread.connection and (stamp := self._first + thread.connection.request) != self._all_stamp:
             self._all_stamp, self._returned = stamp, 0
             self._timer = _Timer(self._memory, self._table_at, stamp) if self._table_at else None
+        elif self._timer:
+            self._timer.switch_to("")  # Reading the next call's arguments is not the last method's work.
 
     def returned(self) -> None:
         self._returned += 1

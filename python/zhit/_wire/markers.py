@@ -234,6 +234,9 @@ def _match_members(cls: type[enum.Flag], members: list[Any]) -> None:
     """Flags travel as a number, which means other members to a sender that numbers them differently."""
     for name, number in zip(members[::2], _numbers(members[1::2], int)):
         own = cls.__members__.get(_expect(name, str))
+        if own is None:  # An enum that was written by hand follows the spelling of its language.
+            alike = {member for key, member in cls.__members__.items() if key.replace("_", "").lower() == name.replace("_", "").lower()}
+            own = alike.pop() if len(alike) == 1 else None
         has_grown = own is not None and number & (number - 1) and not number & ~own.value  # Such as ALL, after a flag was appended.
         if own is None or (own.value != number and not has_grown):
             here = "does not exist" if own is None else f"is {own.value}"

@@ -77,7 +77,7 @@ def test_calls_errors_and_a_crash_are_logged_and_counted_by_method(site, pool, r
 
 
 @pytest.mark.parametrize("route", ROUTES)
-def test_all_is_logged_once_with_its_last_method_and_counted_by_method(site, pool, route):
+def test_all_is_logged_once_with_its_last_method_and_counted_by_method(site, pool):
     start = {"do": "open"}, {"method": "create"}, {"method": "size", "of": 1}
     for more in ([], [{"method": "fail", "args": ["confidential"]}], [{"method": "confidential"}]):
         with zhit.Hit(pool.address) as hit:
@@ -104,7 +104,7 @@ def test_all_is_logged_once_with_its_last_method_and_counted_by_method(site, poo
         ("fail", "raised"): 2,
         ("Doc.merge", "calls"): 1,
         ("Doc.merge", "crashes"): 1,
-        **({("close", "calls"): 3} if "python" in route else {}),
+        ("close", "calls"): 3,
     }
 
 

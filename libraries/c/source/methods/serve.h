@@ -97,6 +97,9 @@ static inline int zhitm_is_documentable_(const zhitm_service_ *service, const ch
     for (size_t i = 0; i < 2; i++) {
         for (size_t row = 0; row < tables[i]->count; row++) {
             zhitm_doc_name_ own;
+            if (!strstr(name, tables[i]->signatures[row].name)) { /* quicker than spelling out each name */
+                continue;
+            }
             zhitm_name_doc_(own, tables[i]->signatures[row].owner, tables[i]->signatures[row].name, 1);
             if (strcmp(own, name) == 0) {
                 return 1;

@@ -1,7 +1,7 @@
 //! The time that the request `all` has spent in each of its methods.
 
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::message::MethodWork;
+use zhit_core::protocol::message::{MethodWork, OTHER_METHODS};
 
 use super::names::{METHOD_WORDS, name};
 use crate::os::MappedWords;
@@ -69,10 +69,12 @@ impl Block {
     pub(super) fn split(mut self, now: Moment, whole: &MethodWork) -> Vec<MethodWork> {
         let running = self.running.as_ref().map(|(method, _)| method.clone());
         self.switch_to(now, "");
+        let is_listed = whole.name.is_empty() || self.finished.iter().any(|method| method.name == whole.name);
+        let failed = if is_listed { &whole.name } else { OTHER_METHODS };
         for method in &mut self.finished {
             // Rule C4.
             method.micros = method.micros.min(whole.micros);
-            if method.name == whole.name {
+            if method.name == failed {
                 method.raised = whole.raised;
             }
             if Some(&method.name) == running.as_ref() {
@@ -113,5 +115,17 @@ mod tests {
                 ("words", [2, 590, 0, 0])
             ]
         );
+    }
+
+    #[test]
+    fn the_error_of_a_method_without_a_row_counts_with_the_others() {
+        let mut block = Block::default();
+        block.switch_to(Moment::ZERO, OTHER_METHODS);
+        let whole = MethodWork {
+            name: "fail".to_owned(),
+            raised: 1,
+            ..MethodWork::default()
+        };
+        assert_eq!(block.split(Moment::ZERO, &whole)[0].raised, 1);
     }
 }
