@@ -75,6 +75,10 @@ export type NamesOption = {
      * numbers of the members that are set.
      */
     members?: boolean | undefined;
+    /**
+     * Whether the result's objects remember their reply, which `Value.wireOf` needs.
+     */
+    wire?: boolean | undefined;
 };
 export type Progress = {
     done: number;
@@ -139,6 +143,7 @@ export type NamedArguments = Record<string, unknown> | (object & {
  *   call fails.
  * @property {boolean | undefined} [members] Whether flags arrive as a `Value` whose `details.members` lists the names and
  *   numbers of the members that are set.
+ * @property {boolean | undefined} [wire] Whether the result's objects remember their reply, which `Value.wireOf` needs.
  */
 /**
  * @typedef {object} Progress
@@ -297,6 +302,15 @@ export declare class Value {
      * @param {Record<string, any>} [details] The other keys of its marker, such as `class`.
      */
     constructor(type: string, content: any, details?: Record<string, any>);
+    /**
+     * Returns an object's fields in a form that the server will receive unchanged: a whole float, a tuple or a datetime is
+     * a `Value`. Generated code sends a subclass's fields back like this.
+     *
+     * @param {Record<string, unknown>} fields A plain object in the result of a call with the option `wire`, such as a
+     *   record's `content`. Any other object is returned as it is.
+     * @returns {Record<string, unknown>}
+     */
+    static wireOf(fields: Record<string, unknown>): Record<string, unknown>;
 }
 /**
  * This page's instance of a Python class, or its part of a C server with methods.

@@ -96,7 +96,18 @@ impl<'a> Call<'a> {
         } else {
             ("async ", self.call(form))
         };
-        let body = [format!("const result = {call};"), format!("return {value};")];
+        let typed = (self.arguments.iter()).filter(|one| form.is_later() && one.parameter.kind != Type::Any);
+        let placeholders = typed.map(|one| {
+            let (value, tag) = (property("args", &one.name), self.types.tag(&one.parameter.kind));
+            let place = quote(&format!("the argument {} of {name}", one.name));
+            format!("$checkPlaceholders({value}, {tag}, {place});")
+        });
+        let value = if form.is_later() {
+            format!("$typed({}, {value})", self.types.tag(&self.method.result))
+        } else {
+            value
+        };
+        let body = placeholders.chain([format!("const result = {call};"), format!("return {value};")]);
         Code {
             declaration: documented(self.method.doc.as_deref(), &format!("{};", signature(false))),
             definition: block(&format!("{prefix}{}", signature(true)), check.into_iter().chain(body)),
@@ -196,6 +207,9 @@ impl<'a> Call<'a> {
             .any(|kind| self.types.has_flags(kind))
         {
             options.push("members: true".to_owned());
+        }
+        if self.types.has_records(&self.method.result) {
+            options.push("wire: true".to_owned());
         }
         let args = if positional.is_empty() && rest.is_none() {
             "[]".to_owned()

@@ -55,6 +55,95 @@ function $pending<T>(later: zhit.Later, read: $Reader<T>, place: string): $Place
   return Object.assign(new $Later(later, get), { get }) as Pending<T>;
 }
 
+/** A type of the server, without `?`: its kind, and then its parts or its name. */
+type $Type = [kind: string, ...parts: any[]];
+
+/** The fields have the server's name, their key and their type. A plain record travels as a dict. */
+type $Shape = { isPlain: boolean; fields: [name: string, key: string, type: $Type][] };
+
+/** TypeScript has one type for several of the server's, so each placeholder remembers its own. */
+const $types = new WeakMap<object, $Type>();
+
+function $typed<T extends object>(type: $Type, placeholder: T): T {
+  $types.set(placeholder, type);
+  return placeholder;
+}
+
+function $nameOf([kind, ...parts]: $Type): string {
+  if (typeof parts[0] === "string") return parts[0];
+  return parts.length > 0 ? `${kind}<${parts.map($nameOf).join(", ")}>` : kind;
+}
+
+/** The server passes a result on as it is, so this refuses any that a direct call would have converted. */
+function $checkPlaceholders(value: any, type: $Type, place: string): void {
+  const [kind, ...parts] = type;
+  if (value instanceof zhit.Placeholder) {
+    const found = $types.get(value);
+    if (!found || $fits(found, type, new Set())) return;
+    throw new TypeError(
+      `cannot pass a placeholder in ${place}: its type is ${$nameOf(found)}, and later does not convert it to ` +
+        `${$nameOf(type)}; use Instance.with, or correct the types that the server declares`,
+    );
+  }
+  if (typeof value !== "object" || value === null) return;
+  if (kind === "record") {
+    for (const [, key, field] of $shapes.get(parts[0])!.fields) $checkPlaceholders(value[key], field, place);
+  } else if (kind === "dict") {
+    for (const [key, item] of $tagOf(value) === "Map" ? value : Object.entries(value)) {
+      $checkPlaceholders(key, parts[0], place);
+      $checkPlaceholders(item, parts[1], place);
+    }
+  } else if ($isSequence(kind) && (Array.isArray(value) || $tagOf(value) === "Set")) {
+    let index = 0;
+    for (const item of value) $checkPlaceholders(item, parts[kind === "tuple" ? index++ : 0] ?? ["any"], place);
+  }
+}
+
+function $isSequence(kind: string): boolean {
+  return kind === "list" || kind === "set" || kind === "tuple";
+}
+
+/** Whether the server gets an equal value with and without `later`. `seen` ends the comparison of recursive records. */
+function $fits(found: $Type, wanted: $Type, seen: Set<string>): boolean {
+  const [[from, ...ours], [to, ...theirs]] = [found, wanted];
+  const fits = (part: $Type, other: $Type = ["any"]) => $fits(part, other, seen);
+  if (from === "any" || to === "any") return true;
+  if (from === to && typeof ours[0] === "string" && ours[0] === theirs[0]) return true;
+  if (from === "record" && $shapes.get(ours[0])!.isPlain) {
+    const { fields } = $shapes.get(ours[0])!;
+    if (to === "dict") return fits(["text"], theirs[0]) && fields.every(([, , type]) => fits(type, theirs[1]));
+    const target = to === "record" ? $shapes.get(theirs[0]) : undefined;
+    if (!target?.isPlain) return false;
+    const pair = `${ours[0]} ${theirs[0]}`;
+    if (seen.has(pair)) return true;
+    seen.add(pair);
+    return fields.every(([name, , type]) => target.fields.some(([other, , own]) => other === name && fits(type, own)));
+  }
+  if (from === "dict" && to === "dict") return fits(ours[0], theirs[0]) && fits(ours[1], theirs[1]);
+  if (from === "tuple" && to === "tuple") return ours.every((part, index) => fits(part, theirs[index]));
+  if ($isSequence(from) && $isSequence(to) && (from === to || $serverConverts)) {
+    return ours.every((part) => theirs.every((other) => fits(part, other)));
+  }
+  if (from === to) return from !== "record" && from !== "flags" && (from !== "enum" || $serverConverts);
+  if (!$serverConverts) return $widenings.includes(`${from} ${to}`);
+  if (from === "dict" && to === "record") {
+    return $shapes.get(theirs[0])!.fields.every(([, , type]) => fits(ours[1], type));
+  }
+  // A duration is a number of milliseconds here, but of seconds there. Flags are a number only here.
+  return from !== "timedelta" && to !== "timedelta" && from !== "flags";
+}
+
+/** The pairs of different types for which Python gets an equal value either way. */
+const $widenings = [
+  "int64 double",
+  "bool int64",
+  "bool double",
+  "text text|bytes",
+  "bytes text|bytes",
+  "text|bytes text",
+  "text|bytes bytes",
+];
+
 /** The placeholders of `fakeLater`, whose arguments and results need no conversion. */
 const $faked = new WeakSet<zhit.Later>();
 
@@ -233,11 +322,43 @@ function $fieldsOf(value: unknown, place: string): Record<string, unknown> {
   return isPlain ? fields : $mismatch(value, place, "an object");
 }
 
+/** The records that carry more than their declared fields, so that no copy can replace them. */
+const $unique = new WeakSet<object>();
+
+/** Yields everything that distinguishes a value from an edited one. */
+function* $partsOf(value: any): Iterable<unknown> {
+  const tag = $tagOf(value);
+  if (ArrayBuffer.isView(value)) {
+    yield* [tag, Buffer.from(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))];
+  } else if (tag === "Date") yield* [tag, value.getTime()];
+  else if (value instanceof zhit.Handle || value instanceof $Wrapper || value instanceof zhit.Placeholder) yield value;
+  else if (["Array", "Set", "Map", "Object"].includes(tag)) {
+    const items = tag === "Object" ? Object.entries(value) : [...value];
+    yield* [$unique.has(value) ? value : tag, items.length];
+    for (const item of items) yield* $partsOf(item);
+  } else yield value;
+}
+
+/** Returns a function that tells whether the record's fields are still the same, at any depth. */
+function $watch(record: any): () => boolean {
+  const keys = Object.keys(record);
+  const parts = () => $partsOf(keys.map((key) => record[key]));
+  const before = [...parts()];
+  return () => {
+    let index = 0;
+    for (const part of parts()) {
+      const old = before[index++];
+      if (!(Buffer.isBuffer(old) && Buffer.isBuffer(part) ? old.equals(part) : Object.is(old, part))) return false;
+    }
+    return true;
+  };
+}
+
 /** Converts between a record and its wire form. It remembers what the declared fields lack, such as those of a subclass. */
 class $Layout {
   readonly names: string[];
   readonly #marker: { type: string; class: string } | undefined;
-  readonly #origins = new WeakMap<object, zhit.Value | Record<string, unknown>>();
+  readonly #origins = new WeakMap<object, (fields: Record<string, unknown>) => unknown>();
   constructor(names: string[], marker?: { type: string; class: string }) {
     this.names = names;
     this.#marker = marker;
@@ -248,16 +369,25 @@ class $Layout {
     const hasMore = Object.keys(fields).some((name) => !this.names.includes(name));
     if (this.#marker && value instanceof zhit.Value) {
       const isSpecial = value.details["class"] !== this.#marker.class || value.details["attributes"];
-      if (hasMore || isSpecial) this.#origins.set(record, value);
-    } else if (!this.#marker && hasMore) this.#origins.set(record, fields);
+      if (hasMore || isSpecial) this.#remember(record, hasMore ? fields : {}, value);
+    } else if (!this.#marker && hasMore) this.#remember(record, fields);
     return record;
   }
+  #remember(record: object, received: Record<string, unknown>, marker?: zhit.Value): void {
+    const { attributes, ...details } = marker?.details ?? {};
+    // An attribute may have been computed from the fields, as by `cached_property`, so an edit makes it stale.
+    const isUnchanged = attributes && $watch(record);
+    $unique.add(record);
+    this.#origins.set(record, (fields) => {
+      const all = { ...zhit.Value.wireOf(received), ...fields };
+      const kept = isUnchanged?.() && { attributes: zhit.Value.wireOf(attributes) };
+      return marker ? new zhit.Value(marker.type, all, { ...details, ...kept }) : all;
+    });
+  }
   write(record: object, fields: Record<string, unknown>): unknown {
-    const origin = this.#origins.get(record);
-    if (origin instanceof zhit.Value)
-      return new zhit.Value(origin.type, { ...origin.content, ...fields }, origin.details);
-    if (this.#marker) return new zhit.Value(this.#marker.type, fields, { class: this.#marker.class });
-    return origin ? { ...origin, ...fields } : fields;
+    const restore = this.#origins.get(record);
+    if (restore) return restore(fields);
+    return this.#marker ? new zhit.Value(this.#marker.type, fields, { class: this.#marker.class }) : fields;
   }
 }
 
@@ -368,7 +498,7 @@ function $checkMembers(bits: bigint, listed: [string, bigint][], own: Map<string
 /** Converts an argument to the value that the client must send. */
 type $Writer = (value: any) => unknown;
 
-/** The server replaces a placeholder with a value that needs no conversion. */
+/** The server replaces a placeholder with a value that needs no conversion, as `$checkPlaceholders` has ensured. */
 function $write(write: $Writer, value: unknown): unknown {
   return value instanceof zhit.Placeholder ? value : write(value);
 }

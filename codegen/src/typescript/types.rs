@@ -1,6 +1,6 @@
 //! Names the server's types, and returns the expressions that convert their values.
 
-use super::spelling::{list, quote};
+use super::spelling::{list, quote, quote_all};
 use crate::names::{Scope, pascal};
 use crate::{Description, Server, Type};
 
@@ -105,6 +105,43 @@ impl<'a> Types<'a> {
     pub(super) fn has_flags(&self, kind: &Type) -> bool {
         let is_flags = |part: &Type| matches!(part, Type::Enum(index) if self.description.enums[*index].is_flags);
         self.description.contains(kind, is_flags)
+    }
+
+    /// Whether a value of this type has records, whose undeclared fields must keep their wire form.
+    pub(super) fn has_records(&self, kind: &Type) -> bool {
+        self.description.contains(kind, |part| matches!(part, Type::Record(_)))
+    }
+
+    /// Returns the server's type as a `$Type`, with which generated code checks placeholders.
+    pub(super) fn tag(&self, kind: &Type) -> String {
+        let named = |kind: &str, name: &str| quote_all([kind, name]);
+        let name = match kind {
+            Type::Optional(inner) => return self.tag(inner),
+            Type::Handle(index) => return named("handle", &self.classes[*index].direct),
+            Type::Record(index) => return named("record", &self.records[*index]),
+            Type::Enum(index) if self.description.enums[*index].is_flags => return named("flags", &self.enums[*index]),
+            Type::Enum(index) => return named("enum", &self.enums[*index]),
+            Type::List(_) | Type::Generator(_) => "list",
+            Type::Set(_) => "set",
+            Type::Dict(..) => "dict",
+            Type::Tuple(_) => "tuple",
+            Type::Void => "void",
+            Type::Bool => "bool",
+            Type::Uint8 => "uint8",
+            Type::Int16 => "int16",
+            Type::Int => "int",
+            Type::Int64 => "int64",
+            Type::Float => "float",
+            Type::Double => "double",
+            Type::Text => "text",
+            Type::TextOrBytes => "text|bytes",
+            Type::Bytes | Type::Stream => "bytes",
+            Type::Timedelta => "timedelta",
+            Type::Datetime => "datetime",
+            other => text_marker(other).unwrap_or("any"),
+        };
+        let parts = kind.parts().into_iter().map(|part| self.tag(part));
+        format!("[{}]", list(std::iter::once(quote(name)).chain(parts)))
     }
 
     pub(super) fn spell(&self, kind: &Type, position: Position) -> String {

@@ -122,3 +122,27 @@ test("any result is an argument", { skip: process.env["IS_OLD"] }, async () => {
   });
   assert.deepEqual([ints.get(), words.get(), mode.get()], [Int32Array.of(5, 1), [{ ...word, size: 5 }], Mode.write]);
 });
+
+test(
+  "the server converts a placeholder, unless its number would mean something else",
+  { skip: process.env["IS_OLD"] },
+  async () => {
+    const results = await Instance.later(address, [], {}, (later) => {
+      const native = Native.later(later);
+      const five = native.subtract({ a: 6 });
+      assert.throws(() => native.span({ value: five }), /its type is int, .* to timedelta;/);
+      assert.throws(() => native.subtract({ a: native.span({ value: 1 }) }), /its type is timedelta, .* to int;/);
+      assert.throws(() => native.subtract({ a: native.writing() }), /its type is Mode, .* to int;/);
+      return [
+        native.integer({ value: five }),
+        native.floats({ value: { a: [five] } }),
+        native.ints({ value: native.numbers({ value: new Set([five]) }) as never }),
+        native.mode({ value: native.subtract({ a: 3 }) }),
+      ];
+    });
+    assert.deepEqual(
+      results.map((result) => result.get()),
+      [5, { a: Float32Array.of(5) }, Int32Array.of(5), Mode.write],
+    );
+  },
+);

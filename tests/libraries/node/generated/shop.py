@@ -5,8 +5,9 @@ from __future__ import annotations
 import enum
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from functools import cached_property
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple, Optional, TypedDict, Union
 from uuid import UUID
@@ -66,6 +67,22 @@ class Misc:
     by_name: dict[str, Decimal]
 
 
+@dataclass
+class Order:
+    count: int
+    prices: list[int]
+    notes: dict[str, Any]
+
+    @cached_property
+    def total(self) -> float:
+        return float(self.count * sum(self.prices))
+
+
+@dataclass
+class Parcel(Order):
+    extra: object
+
+
 class Cart:
     def total(self) -> int:
         return 3
@@ -92,6 +109,49 @@ class Shop:
 
     def offer(self, item: Item) -> Item:
         return Offer(**{**vars(item), "label": Sticker(text="sale", color="red")}, discount=30)
+
+    def order(self) -> Order:
+        order = Order(1, [10], {"scan": b"a", "due": datetime(2027, 1, 1, tzinfo=timezone.utc)})
+        assert order.total
+        return order
+
+    def cached(self, order: Order) -> str:
+        return repr(vars(order).get("total"))
+
+    def parcel(self) -> Order:
+        due = datetime(2027, 1, 1, 9, 0, 0, 123456, timezone(timedelta(hours=2)))
+        extra = [2.0, 2, 1e22, ("a", 1.0), due, {(1, 2)}, frozenset([3.0]), bytearray(b"a"), {"$": 1.0}, {1.0: ()}, {"7": 1.0, "1": 2}]
+        return self._echo(Parcel(1, [], {}, [*extra, float("inf"), Point(1.0, 2.0), Decimal("1.0")]))
+
+    def parcels(self) -> Iterator[Order]:
+        yield self.parcel()
+
+    def parcel_with_cart(self) -> Order:
+        return Parcel(1, [], {}, (Basket(), Cart()))
+
+    def total_in(self, order: Order) -> int:
+        return vars(order)["extra"][1].total()
+
+    def sticker(self) -> Label:
+        return self._echo({"text": "sale", "size": (2.0, 1)})
+
+    def show(self, order: Optional[Order] = None, label: Optional[Label] = None) -> str:  # noqa: UP045
+        return repr(order or label)
+
+    def span(self) -> timedelta:
+        return timedelta(seconds=2)
+
+    def size(self) -> Size:
+        return Size.SMALL
+
+    def text(self, value: str) -> str:
+        return value
+
+    def prices(self, value: list[Decimal]) -> list[Decimal]:
+        return value
+
+    def words(self) -> list[str]:
+        return ["1.10"]
 
     def misc(self, value: Misc) -> Misc:
         return self._echo(value)

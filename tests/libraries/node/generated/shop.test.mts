@@ -7,7 +7,17 @@ import test from "node:test";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Handle, Instance, Value } from "zhit";
-import { Cart, Right, Shop, type ChainedShop, type Item, type LaterShop, type Misc, type Pending } from "./shop.mjs";
+import {
+  Cart,
+  Right,
+  Shop,
+  type ChainedShop,
+  type Item,
+  type LaterShop,
+  type Misc,
+  type Order,
+  type Pending,
+} from "./shop.mjs";
 
 const address = process.env["ADDRESS"]!;
 
@@ -38,6 +48,30 @@ check("a record keeps the class and the fields of its subclass", async (shop) =>
   offer.price = "2";
   await shop.item({ value: offer });
   assert.match(await shop.seen(), /^Offer\(price=Decimal\('2'\), .*'color': 'red'.*, discount=30\)$/);
+});
+
+check("a record keeps its cached values only until it is edited", async (shop) => {
+  const cached = async (edit: (order: Order) => unknown) => {
+    const order = await shop.order();
+    edit(order);
+    return shop.cached({ order });
+  };
+  assert.equal(await cached((order) => (order.count = 5)), "None");
+  assert.equal(await cached((order) => order.prices.push(1)), "None");
+  assert.equal(await cached((order) => delete order.notes["scan"]), "None");
+  assert.equal(await cached((order) => (order.notes["scan"] as Buffer).fill(0)), "None");
+  assert.equal(await cached((order) => (order.notes["due"] as Date).setTime(0)), "None");
+  assert.equal(await cached(() => {}), "10.0");
+  assert.equal(await cached((order) => (order.prices = [10])), "10.0");
+});
+
+check("undeclared fields return exactly as they came", async (shop) => {
+  assert.equal(await shop.show({ order: await shop.parcel() }), await shop.seen());
+  assert.equal(await shop.show({ label: await shop.sticker() }), await shop.seen());
+  for await (const order of await shop.parcels()) assert.equal(await shop.show({ order }), await shop.seen());
+  const [order, seen] = await later((shop) => [shop.parcel(), shop.seen()] as const);
+  assert.equal(await shop.show({ order: order.get() }), seen.get());
+  assert.equal(await shop.total_in({ order: await shop.parcel_with_cart() }), 3);
 });
 
 check("all other types make the round trip", async (shop) => {
@@ -153,6 +187,38 @@ test("any result is an argument, also inside a dict or record", async () => {
   const item = { ...part, place: { x: 0.5, y: 1 }, parts: [part, part] };
   const expected = { integer: 7, named: { a: 7 }, keyed: {}, untyped: [{ seven: 7 }], item };
   assert.equal(JSON.stringify(results), JSON.stringify(expected));
+});
+
+test("a placeholder is refused where a direct call would convert its value", async () => {
+  const cases: [string, string, (shop: ChainedShop) => unknown][] = [
+    ["double", "int64", (shop) => shop.integer({ value: shop.real({ value: 2.5 }) })],
+    ["timedelta", "double", (shop) => shop.real({ value: shop.span() })],
+    ["Size", "text", (shop) => shop.text({ value: shop.size() })],
+    ["text", "decimal", (shop) => shop.prices({ value: ["1", shop.seen()] })],
+    ["text", "decimal", (shop) => shop.item({ value: { ...part, parts: [{ ...part, price: shop.seen() }] } })],
+    ["list<text>", "list<decimal>", (shop) => shop.prices({ value: shop.words() })],
+    ["double", "int64", (shop) => shop.by_name({ value: { a: shop.real({ value: 2.5 }) } })],
+    ["double", "int64", (shop) => shop.by_number({ value: new Map([[shop.real({ value: 2.5 }), "a"]]) })],
+  ];
+  for (const [found, wanted, work] of cases) {
+    const error = new RegExp(`the argument value of \\w+: its type is ${found}, .* to ${wanted};`);
+    await assert.rejects(later(work), error);
+    await assert.rejects(Shop.fakeLater({}, work), error);
+  }
+});
+
+test("a placeholder of another type is accepted if its value needs no conversion", async () => {
+  const results = await later((shop) => {
+    const seven = shop.integer({ value: 7 });
+    return [
+      shop.real({ value: seven as never }),
+      shop.integer({ value: shop.untyped({ value: seven }) as never }),
+      shop.mixed({ d: seven }),
+      shop.by_name({ value: shop.by_name({ value: { a: 1 } }) }),
+      shop.total_of({ cart: shop.as_basket({ value: shop.cart() }) as never }),
+    ] as const;
+  });
+  assert.equal(JSON.stringify(results), JSON.stringify([7, 7, "(1, 2, 3, (), 7)", { a: 1 }, 3]));
 });
 
 test("a placeholder is not a value", async () => {
