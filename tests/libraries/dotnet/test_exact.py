@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("dotnet")
 DOC = "a */ </summary> & \\u000a ä😀 \0\uffff one\rtwo\x85three\u2028four\u2029five\n#error six"
 
 STORE = f"""
-import dataclasses, enum
+import dataclasses, enum, functools
 from typing import TypedDict
 
 Size = enum.Enum("Size", "Mb MB Mb2 value__ value class CLASS kilo_byte")
@@ -43,6 +43,8 @@ class item:
 class Line:
     order: int
     items: list[Item]
+    @functools.cached_property
+    def total(self): return self.order * sum(item.price - getattr(item, "discount", 0) for item in self.items)
 
 class Row(TypedDict):
     id: int
@@ -59,6 +61,11 @@ class Store:
     def show(self, value) -> str: return repr(value)
     def book(self, line: Line, note: str = "none") -> str: return f"{{line}} {{note}}"
     def items(self) -> list[Item]: return [Item(1), Offer(100, 30), Gift(2)]
+    def line(self) -> Line:
+        line = Line(1, [Item(100)])
+        line.total = -1  # Tells the cached value from a new one.
+        return line
+    def charge(self, line: Line) -> int: return line.total
     def row(self) -> Row: return dict(id=1, more=2)
     def rights(self, bits: int) -> Right: return Right(bits)
     def moved(self, bits: int) -> Moved: return Moved(bits)

@@ -102,6 +102,7 @@ public sealed class MirrorAttribute : Attribute
 public struct Origin : IEquatable<Origin>
 {
     internal Marker Marker; // It has only the further fields. Null if the server has sent nothing beyond the record.
+    internal List<object> Snapshot; // The record as it arrived. Null unless the marker has attributes.
 
     /// <inheritdoc/>
     public bool Equals(Origin other)

@@ -29,7 +29,7 @@ public class Placeholder
     /// <exception cref="InvalidOperationException">It is used anywhere else.</exception>
     public static T Pass<T>(object value)
     {
-        throw new InvalidOperationException("cannot run Pass: it only marks an argument, item or field; write it within the expression of a typed call");
+        throw TypedCall.TooEarly("cannot run Pass: it only marks an argument, item or field; write it within the expression of a typed call");
     }
 
     /// <summary>Queues a call of the server, or of the handle that this placeholder's call will return.</summary>

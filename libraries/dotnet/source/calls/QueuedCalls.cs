@@ -169,7 +169,8 @@ private sealed class QueuedCalls : IQueuedCalls
             {
                 var cause = _failure == null ? "its block has not run yet; pass the placeholder itself, read it after the block, or use With"
                     : (entry.HasFailed ? "it failed: " : MayHaveRun ? "it may have run: " : "it did not run: ") + _failure.Message;
-                throw new InvalidOperationException("cannot get the result of " + entry.Name + ": " + cause, _failure);
+                var message = "cannot get the result of " + entry.Name + ": " + cause;
+                throw _failure == null ? TypedCall.TooEarly(message) : new InvalidOperationException(message, _failure);
             }
 
             var reply = entry.Reply;

@@ -68,10 +68,25 @@ private sealed class RecordType
         return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray(), marker);
     }
 
-    // Returns what the server has sent beyond this type, as a marker with the further fields. Returns null if there was nothing.
-    public Marker OriginOf(object record)
+    // An expression names a virtual property by its first declaration, which this type may override.
+    public MemberInfo OwnFor(MemberInfo member)
     {
-        return _hasOrigins ? ((Origin)_origin.GetValue(record)).Marker : null;
+        return Fields.Select(field => field.Member).FirstOrDefault(own => own.Name == member.Name) ?? member;
+    }
+
+    public Origin OriginOf(object record)
+    {
+        return _hasOrigins ? (Origin)_origin.GetValue(record) : default(Origin);
+    }
+
+    // Returns what the server has sent beyond this type, as a marker with the further fields. Returns null if there was nothing.
+    // Attributes, such as the value of a cached_property, may derive from the fields, so a changed record goes without them.
+    public Marker ExtrasOf(object record)
+    {
+        var origin = OriginOf(record);
+        var marker = origin.Marker;
+        return !HasAttributes(marker) || Snapshot.Matches(origin.Snapshot, record) ? marker
+            : new Marker(marker.Kind, marker.Value, marker.Details.Where(one => one.Key != "attributes").ToDictionary(one => one.Key, one => one.Value));
     }
 
     public object FromMembers(Dictionary<string, object> members)
@@ -111,6 +126,11 @@ private sealed class RecordType
         return record.Fields.Length > 0 && (record._constructor != null || type.IsValueType) ? record : null;
     }
 
+    private static bool HasAttributes(Marker marker)
+    {
+        return marker != null && marker.Details.ContainsKey("attributes");
+    }
+
     private static bool CanSet(MemberInfo member)
     {
         return member is FieldInfo || ((PropertyInfo)member).CanWrite || CollectionProperty.Of(member) != null;
@@ -135,7 +155,8 @@ private sealed class RecordType
         if (_origin != null && isSameKind && (keys.Length > places.Count(place => place >= 0) || (marker != null && HasOtherDetails(marker))))
         {
             var further = Enumerable.Range(0, keys.Length).Except(places).Where(i => keys[i] != null).ToDictionary(i => keys[i], i => values[i]);
-            _origin.SetValue(record, new Origin { Marker = marker == null ? new Marker("dict", further, null) : marker.With(further) });
+            var extras = marker == null ? new Marker("dict", further, new Dictionary<string, object>()) : marker.With(further);
+            _origin.SetValue(record, new Origin { Marker = extras, Snapshot = HasAttributes(extras) ? Snapshot.Of(record) : null });
             _hasOrigins = true;
         }
 

@@ -4,6 +4,8 @@ private sealed class TypedCall
     public readonly Operation Operation;
     public readonly object[] Arguments;
 
+    private const string TooEarlyKey = "Zhit.TooEarly";
+
     private readonly IQueuedCalls _calls;
     private readonly ParameterExpression _target;
 
@@ -19,6 +21,14 @@ private sealed class TypedCall
         }
 
         Arguments = call.Arguments.Select(Read).ToArray();
+    }
+
+    // The error for code that needs a result within its block. A typed call replaces it where it knows a more exact cause.
+    public static InvalidOperationException TooEarly(string message)
+    {
+        var error = new InvalidOperationException(message);
+        error.Data[TooEarlyKey] = true;
+        return error;
     }
 
     public Binding BindIn(Catalog catalog, bool isForServer)
@@ -87,7 +97,7 @@ private sealed class TypedCall
         {
             case ExpressionType.Convert:
             case ExpressionType.ConvertChecked:
-                return KeepsValue((UnaryExpression)node) ? Read(((UnaryExpression)node).Operand) : Evaluate(node);
+                return ReadCast((UnaryExpression)node);
             case ExpressionType.Conditional:
                 var choice = (ConditionalExpression)node;
                 return Read((bool)Evaluate(choice.Test) ? choice.IfTrue : choice.IfFalse);
@@ -96,14 +106,24 @@ private sealed class TypedCall
             case ExpressionType.ListInit:
                 return ReadCollection((ListInitExpression)node) ?? Evaluate(node);
             case ExpressionType.New:
-                return ReadRecord((NewExpression)node, Array.Empty<MemberBinding>()) ?? Evaluate(node);
+                return ReadRecord((NewExpression)node, Array.Empty<MemberBinding>()) ?? EvaluateRecord(node);
             case ExpressionType.MemberInit:
-                return ReadRecord(((MemberInitExpression)node).NewExpression, ((MemberInitExpression)node).Bindings) ?? Evaluate(node);
+                return ReadRecord(((MemberInitExpression)node).NewExpression, ((MemberInitExpression)node).Bindings) ?? EvaluateRecord(node);
             default:
                 return Evaluate(node);
         }
     }
 
+    private object ReadCast(UnaryExpression cast)
+    {
+        var to = Target.Of(cast.Type).Plain.Name;
+        return KeepsValue(cast) ? Read(cast.Operand) : !IsResult(cast.Operand) ? Evaluate(cast) : EvaluateOr(
+            cast,
+            "cannot convert a placeholder from " + Target.Of(cast.Operand.Type).Plain.Name + " to " + to
+                + ": the server passes results on unchanged; write placeholder.As<" + to + ">().Value if the method accepts that, or use With");
+    }
+
+    // A set or dictionary compares what it gets, which it cannot do with a placeholder.
     private object ReadCollection(ListInitExpression node)
     {
         var target = Target.Of(node.Type);
@@ -112,11 +132,21 @@ private sealed class TypedCall
             return null;
         }
 
-        return target.Concrete == null ? node.Initializers.Select(item => Read(item.Arguments[0])).ToList()
-            : (object)node.Initializers.ToDictionary(pair => Read(pair.Arguments[0]), pair => Read(pair.Arguments[1]));
+        const string KeyRefusal = "cannot use a placeholder as one of several keys: they may turn out equal; use With, or Placeholder.Pass if they never are";
+        const string SetRefusal = "cannot put a placeholder into a set with other items: they may turn out equal; "
+            + "use With, or write Placeholder.Pass<HashSet<T>>(new[] { a, b }) if they never are";
+        var items = node.Initializers;
+        if (target.Concrete != null)
+        {
+            return items.ToDictionary(
+                pair => items.Count > 1 ? EvaluateOr(pair.Arguments[0], KeyRefusal) : Read(pair.Arguments[0]), pair => Read(pair.Arguments[1]));
+        }
+
+        return items.Count > 1 && !typeof(IList).IsAssignableFrom(node.Type) ? EvaluateOr(node, SetRefusal)
+            : items.Select(item => Read(item.Arguments[0])).ToList();
     }
 
-    // A constructor cannot run with a placeholder, so each of its arguments becomes the field of the same name.
+    // A record's code cannot run with a placeholder. Returns null unless that code only stores and returns values, and so can be skipped.
     private object ReadRecord(NewExpression create, IList<MemberBinding> bindings)
     {
         var record = RecordType.Of(create.Type);
@@ -125,22 +155,42 @@ private sealed class TypedCall
             return null;
         }
 
-        var blank = HasPlaceholders(create) ? null : Evaluate(create);
-        var fields = new Dictionary<string, object>();
-        foreach (var field in record.Fields)
+        var stores = new Stores(HasPlaceholders(create) ? null : Evaluate(create));
+        var isPlain = stores.TryCreate(create) && bindings.Cast<MemberAssignment>().All(one => stores.TrySet(record.OwnFor(one.Member), one.Expression));
+        var values = Array.ConvertAll(record.Fields, field => isPlain ? stores.Get(field.Member) : null);
+        if (values.Contains(null))
         {
-            var assignment = (MemberAssignment)bindings.FirstOrDefault(binding => binding.Member.Name == field.Member.Name);
-            if (assignment == null && blank == null && (field.Parameter == null || field.Parameter.Member != create.Constructor))
-            {
-                throw new ArgumentException(
-                    "cannot put a placeholder into " + record.Name + ": only its constructor knows " + field.Name.Own + "; set that field too");
-            }
-
-            fields[field.Name.Usual] = assignment != null ? Read(assignment.Expression)
-                : blank != null ? field.Get(blank) : Read(create.Arguments[field.Parameter.Position]);
+            return null;
         }
 
+        var fields = Enumerable.Range(0, values.Length).ToDictionary(i => record.Fields[i].Name.Usual, i => Read(values[i]));
         return record.PythonClass == null ? (object)fields : record.PythonClass.Mark(fields);
+    }
+
+    private object EvaluateRecord(Expression node)
+    {
+        return EvaluateOr(
+            node,
+            "cannot put a placeholder into " + node.Type.Name + ": its constructor or properties do more than store values; "
+                + "use a record without code, as in record Line(long Order), or use With");
+    }
+
+    // Throws `refusal` if the node needs a result of this block.
+    private object EvaluateOr(Expression node, string refusal)
+    {
+        try
+        {
+            return Evaluate(node);
+        }
+        catch (InvalidOperationException error)
+        {
+            if (!error.Data.Contains(TooEarlyKey))
+            {
+                throw;
+            }
+
+            throw new InvalidOperationException(refusal);
+        }
     }
 
     private static bool HasPlaceholders(Expression node)

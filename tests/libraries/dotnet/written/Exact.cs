@@ -4,6 +4,7 @@ using System;
 using System.Collections.Generic;
 using System.IO;
 using System.Linq;
+using System.Linq.Expressions;
 using System.Text.Json;
 using System.Threading.Tasks;
 using Py;
@@ -14,7 +15,11 @@ var store = python.As<IStore>();
 var shop = native.As<Cpp.IShop>();
 
 TypedCallsTakeResults();
+SetsTakeNoResultsThatMayBeEqual();
+RecordsTakeResultsOnlyIfTheyStoreThem();
+ConversionsAreNamed();
 PlaceholdersAreNoJson();
+await EditedRecordsDropCachedValues();
 await NamesKeepTheirSpelling();
 await RecordsKeepTheirSubclass();
 await FlagsKeepTheirMeaning();
@@ -45,6 +50,55 @@ void TypedCallsTakeResults()
     });
     Equal(sum.Value, 14);
     Fails<InvalidCastException>("the flag read is 2", () => Task.FromResult(moved.Value)).Wait();
+}
+
+// Shows an argument that is built from the placeholder of 7.
+string Show(Func<Zhit.Placeholder<long>, Expression<Func<IStore, Task<string>>>> call) =>
+    new Zhit(args[0]).Later(server => server.As<IStore>().Call(call(server.As<IStore>().Call(s => s.OrderAsync(default))))).Value;
+
+void Refuses(string text, Func<Zhit.Placeholder<long>, Expression<Func<IStore, Task<string>>>> call) =>
+    Fails<InvalidOperationException>(text, () => Task.FromResult(Show(call))).Wait();
+
+void SetsTakeNoResultsThatMayBeEqual()
+{
+    Refuses("into a set", o => s => s.ShowAsync(new HashSet<long> { o.Value, 7 }, default));
+    Refuses("several keys", o => s => s.ShowAsync(new Dictionary<long, int> { { o.Value, 1 }, { 7, 2 } }, default));
+    Equal(Show(o => s => s.ShowAsync(new HashSet<long> { o.Value }, default)), "[7]");
+    Equal(Show(o => s => s.ShowAsync(Zhit.Placeholder.Pass<HashSet<long>>(new[] { o.Value, 8 }), default)), "[7, 8]");
+    var known = new Zhit(args[0]).Later(server => server.Call("order")).As<long>();
+    Equal(Show(o => s => s.ShowAsync(new HashSet<long> { known.Value, 7 }, default)), "[7]");
+    Equal(Show(o => s => s.ShowAsync(new Dictionary<long, long> { { known.Value, o.Value }, { 8, 2 } }, default)), "{7: 7, 8: 2}");
+}
+
+void RecordsTakeResultsOnlyIfTheyStoreThem()
+{
+    Refuses("into Cents: ", o => s => s.ShowAsync(new Cents(o.Value), default));
+    Refuses("into Scaled: ", o => s => s.ShowAsync(new Scaled { Amount = o.Value }, default));
+    Refuses("into Derived: ", o => s => s.ShowAsync(new Derived { Amount = o.Value }, default));
+    Equal(Show(o => s => s.ShowAsync(new { Id = o.Value }, default)), "{'id': 7}");
+    Equal(Show(o => s => s.ShowAsync(new Swapped(o.Value, 1), default)), "{'left': 1, 'right': 7}");
+    Equal(Show(o => s => s.ShowAsync(new Settable { Id = o.Value }, default)), "{'id': 7, 'note': 'none'}");
+    Equal(Show(o => s => s.ShowAsync(new item(1, 2, 3, 4, o.Value), default)), "item(x=1, get_X=2, getX=3, event=4, Event=7)");
+    var known = new Zhit(args[0]).Later(server => server.Call("order")).As<long>();
+    Equal(Show(o => s => s.ShowAsync(new Cents(known.Value), default)), "{'amount': 700}");
+}
+
+void ConversionsAreNamed()
+{
+    Refuses("from Int64 to Double", o => s => s.ShowAsync(new List<double> { o.Value }, default));
+    Equal(Show(o => s => s.ShowAsync(new List<double> { o.As<double>().Value }, default)), "[7]");
+}
+
+async Task EditedRecordsDropCachedValues()
+{
+    var line = await store.LineAsync();
+    Equal((await store.ChargeAsync(line), await store.ChargeAsync(line with { Items = new() { new Item(100) } })), (-1, -1));
+    Equal(await store.ChargeAsync(line with { Order = 5 }), 500);
+    line.Items.Add(new Item(1));
+    Equal(await store.ChargeAsync(line), 101);
+    line.Items.Clear();
+    line.Items.Add((await store.ItemsAsync())[1]); // It equals the original item, but has a discount.
+    Equal(await store.ChargeAsync(line), 70);
 }
 
 void PlaceholdersAreNoJson()
@@ -121,6 +175,45 @@ static async Task Fails<T>(string text, Func<Task> action)
     }
 
     throw new InvalidDataException("expected " + text);
+}
+
+internal sealed record Cents(long Amount)
+{
+    public long Amount { get; } = Amount * 100;
+}
+
+internal sealed class Scaled
+{
+    private long _amount;
+
+    public long Amount { get => _amount; set => _amount = value * 100; }
+}
+
+internal sealed class Derived
+{
+    public long Amount { get; set; }
+    public long Twice { get => 2 * Amount; set => Amount = value / 2; }
+}
+
+internal sealed class Swapped
+{
+    public Swapped(long left, long right)
+    {
+        RecordHit(1000); // Tools for code coverage insert such calls.
+        Left = right;
+        Right = left;
+    }
+
+    public long Left { get; private set; }
+    public long Right { get; }
+
+    private static void RecordHit(int line) { }
+}
+
+internal sealed class Settable
+{
+    public long Id { get; set; }
+    public string Note { get; set; } = "none";
 }
 
 [Flags]
