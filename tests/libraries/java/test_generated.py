@@ -43,6 +43,32 @@ class Caller {
     }
 }
 """
+OWN_RECORDS = """
+import java.util.List;
+
+class Caller {
+    record Box(Object id) { }
+    record Typed(Zhit.Pending<Long> id) { }
+    record Wrapping(Object id) {
+        Wrapping { id = List.of(id); }
+    }
+
+    public static void main(String[] words) throws Exception {
+        Shop fake = new Shop() {
+            @Override public long total() { return 7; }
+            @Override public String show(Object value) { return value.toString(); }
+        };
+        System.out.println(Shop.later(fake, shop -> shop.show(new Box(List.of(new Box(shop.total()), new Wrapping(1))))).get());
+        for (boolean isTyped : List.of(true, false)) {
+            try {
+                Shop.later(fake, shop -> shop.show(isTyped ? new Typed(shop.total()) : new Wrapping(shop.total())));
+            } catch (IllegalArgumentException error) {
+                System.out.println(error.getMessage().split(":")[0]);
+            }
+        }
+    }
+}
+"""
 LARGE = """
 import dataclasses, enum
 Language = enum.Enum("Language", [f"L{number}" for number in range(4090)])
@@ -140,6 +166,15 @@ def test_types_near_the_limits_of_the_jvm_compile_and_load(site):
 
 def test_a_fake_overrides_one_method_for_all_overloads(site, java):
     site.run(*java, "Fakes")
+
+
+def test_a_fake_gets_the_results_in_a_record_of_the_application(site, java):
+    site.write("Caller.java", OWN_RECORDS)
+    assert site.run(*java, "Caller.java").splitlines() == [
+        "Box[id=[Box[id=7], Wrapping[id=[1]]]]",
+        "cannot replace the placeholders in Caller$Typed",
+        "cannot replace the placeholders in Caller$Wrapping",
+    ]
 
 
 def test_a_moved_parameter_is_harmless_and_a_renamed_one_fails(site, java):

@@ -40,6 +40,10 @@ private static final class RecordType {
         return raw.isArray() ? of(raw.getComponentType()) : null;
     }
 
+    Object[] valuesIn(Object record) {
+        return Arrays.stream(components).map(component -> component.valueIn(record)).toArray();
+    }
+
     Object create(Object[] arguments) {
         try {
             return constructor.newInstance(arguments);

@@ -60,6 +60,7 @@ public abstract static class Planned implements Placeholder {
 public abstract static class Struct implements Sendable {
     private final Layout<?> layout;
     private Object origin; // The result that it was read from, if that has more fields or another class. Equality ignores it.
+    private Snapshot arrived; // Its fields as they were read. Null unless `origin` has attributes.
 
     /**
      * Creates a record or tuple.
@@ -79,7 +80,7 @@ public abstract static class Struct implements Sendable {
 
     @Override
     public Object toZhit() {
-        return layout == null ? new Tuple(Arrays.asList(fieldValues())) : layout.pack(fieldValues(), origin);
+        return layout == null ? new Tuple(Arrays.asList(fieldValues())) : layout.pack(fieldValues(), origin, arrived);
     }
 
     private void writeTo(Encoder encoder, int depth) {

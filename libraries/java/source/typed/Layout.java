@@ -58,6 +58,8 @@ private static final class Layout<T> extends Codec<T> {
         T record = create.apply(fields);
         if (map.size() > codecs.length || isMarked && !details.equals(((Value) value).details)) {
             ((Struct) record).origin = value;
+            boolean hasAttributes = isMarked && ((Value) value).details.containsKey("attributes");
+            ((Struct) record).arrived = hasAttributes ? new Snapshot(((Struct) record).fieldValues()) : null;
         }
         return record;
     }
@@ -87,8 +89,11 @@ private static final class Layout<T> extends Codec<T> {
         return records;
     }
 
-    /** Keeps the class and the further fields of `origin`, which may be null. */
-    Object pack(Object[] values, Object origin) {
+    /**
+     * Keeps the class and the further fields of `origin`, which may be null. Its attributes, such as the value of a cached_property, may
+     * derive from the fields, so a changed record goes without them.
+     */
+    Object pack(Object[] values, Object origin, Snapshot arrived) {
         Codec<?>[] codecs = codecs();
         Value marked = origin instanceof Value ? (Value) origin : null;
         Map<Object, Object> fields = new LinkedHashMap<>();
@@ -99,7 +104,11 @@ private static final class Layout<T> extends Codec<T> {
             fields.put(names.get(i), codecs[i].send(values[i]));
         }
         if (marked != null) {
-            return new Value(marked.type, fields, marked.details);
+            Map<String, Object> kept = new LinkedHashMap<>(marked.details);
+            if (arrived != null && !arrived.matches(values)) {
+                kept.remove("attributes");
+            }
+            return new Value(marked.type, fields, kept);
         }
         return marker == null ? fields : new Value(marker, fields, details);
     }

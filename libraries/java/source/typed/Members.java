@@ -44,7 +44,7 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
         List<T> smallestFirst = new ArrayList<>(constants);
         smallestFirst.sort(Comparator.comparingInt(constant -> Long.bitCount(bits[constant.ordinal()])));
         // A C server takes a list of names, which stays correct if it renumbers them.
-        return new Codec<>(Object.class, value -> split(readBits(value, bits), bits, smallestFirst),
+        return new Codec<>(Object.class, value -> readFlags(value, bits, smallestFirst),
                 pythonClass == null ? null : value -> writeFlags((Set<?>) value, bits, smallestFirst));
     }
 
@@ -55,6 +55,12 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
             throw new ClassCastException("the enum has no member " + content(value));
         }
         return constant;
+    }
+
+    private Set<T> readFlags(Object value, long[] bits, List<T> smallestFirst) {
+        long all = readBits(value, bits);
+        long own = all & union(bits);
+        return own != all && isGrown(value, all, bits) ? new Grown<>(split(own, bits, smallestFirst), value) : split(all, bits, smallestFirst);
     }
 
     private Set<T> split(long all, long[] bits, List<T> smallestFirst) {
@@ -86,20 +92,38 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
         for (int i = 0; i + 1 < pairs.size(); i += 2) {
             T constant = byName.get(pairs.get(i));
             long number = (Long) Converter.to(long.class, pairs.get(i + 1));
-            if (constant != null && bits[constant.ordinal()] != number) {
-                throw new ClassCastException("the flag " + pairs.get(i) + " is " + number + " instead of " + bits[constant.ordinal()]);
+            long own = constant == null ? number : bits[constant.ordinal()];
+            if (own != number && !isCombinationIn(own, number)) {
+                throw new ClassCastException("the flag " + pairs.get(i) + " is " + number + " instead of " + own);
             }
             all |= number;
             known |= constant == null ? 0 : number;
         }
-        if (all != known) {
+        if ((all & ~known & (isGrown(value, all, bits) ? union(bits) : -1)) != 0) {
             throw new ClassCastException("the flags have no member for the bits 0x" + Long.toHexString(all & ~known) + " of " + pairs);
         }
         return all;
     }
 
+    /** Whether the value is a known combination such as ALL, to which the server may have appended flags. */
+    private boolean isGrown(Object value, long all, long[] bits) {
+        T named = byName.get(content(value));
+        return named != null && isCombinationIn(bits[named.ordinal()], all);
+    }
+
+    private static boolean isCombinationIn(long own, long theirs) {
+        return Long.bitCount(own) > 1 && (own & ~theirs) == 0;
+    }
+
+    private static long union(long[] bits) {
+        return Arrays.stream(bits).reduce(0, (a, b) -> a | b);
+    }
+
     /** Names the smallest members, because one such as ALL grows when the server appends a flag. */
     private Object writeFlags(Set<?> flags, long[] bits, List<T> smallestFirst) {
+        if (flags instanceof Grown && flags.equals(((Grown<?>) flags).arrived)) {
+            return ((Grown<?>) flags).origin;
+        }
         long all = ((Set<?>) Copies.resolve(flags)).stream().mapToLong(flag -> bits[((Enum<?>) flag).ordinal()]).reduce(0, (a, b) -> a | b);
         List<Object> members = new ArrayList<>();
         split(all, bits, smallestFirst).forEach(flag -> members.addAll(List.of(names.get(flag.ordinal()), bits[flag.ordinal()])));
@@ -112,5 +136,19 @@ public static final class Members<T extends Enum<T>> extends Codec<T> {
 
     private static Object content(Object value) {
         return Converter.isMarker(value, "enum") ? ((Value) value).content : value;
+    }
+}
+
+/** The known flags of a combination that has gained others. While it is unchanged, it goes back with all of them. */
+private static final class Grown<T> extends TreeSet<T> {
+    private static final long serialVersionUID = 1;
+
+    private final transient Set<T> arrived;
+    private final transient Object origin;
+
+    Grown(Set<T> arrived, Object origin) {
+        super(arrived);
+        this.arrived = arrived;
+        this.origin = origin;
     }
 }

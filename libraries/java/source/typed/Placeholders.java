@@ -109,7 +109,12 @@ private static final class Copies {
         } else if (value instanceof Struct) {
             var copy = (Struct) create(value.getClass(), fields((Struct) value, part));
             copy.origin = ((Struct) value).origin;
+            copy.arrived = ((Struct) value).arrived;
             return copy;
+        } else if (value instanceof Value) {
+            return new Value(((Value) value).type, part.apply(((Value) value).content), ((Value) value).details);
+        } else if (RecordType.of(value.getClass()) != null) {
+            return new Snapshot(value).hasPlaceholders() ? rebuild(value, part) : value;
         } else if (value instanceof Map) {
             Map<Object, Object> copy = new LinkedHashMap<>();
             ((Map<?, ?>) value).forEach((key, item) -> copy.put(part.apply(key), part.apply(item)));
@@ -124,6 +129,24 @@ private static final class Copies {
             return copy;
         }
         return value;
+    }
+
+    /** A record of the application runs its constructor again, which must keep the values, because a server would get them as they are. */
+    private static Object rebuild(Object record, UnaryOperator<Object> part) {
+        RecordType type = RecordType.of(record.getClass());
+        Object[] values = Arrays.stream(type.valuesIn(record)).map(part).toArray();
+        var wanted = new Snapshot(values);
+        RuntimeException cause = null;
+        try {
+            Object copy = type.create(values);
+            if (wanted.matches(type.valuesIn(copy))) {
+                return copy;
+            }
+        } catch (ClassCastException | IllegalArgumentException error) {
+            cause = error;
+        }
+        throw new IllegalArgumentException("cannot replace the placeholders in " + record.getClass().getName()
+                + ": its constructor refuses or changes their results; use a Map, or a generated record", cause);
     }
 
     private static Object[] fields(Struct struct, UnaryOperator<Object> part) {

@@ -41,6 +41,10 @@ final class PythonCaller {
         Checks.equal(shop.trees(leaves), List.of(new Shop.Tree(leaves)));
         Checks.equal(shop.show(shop.forest()), "Forest(branches=[Forest(branches=None, name='inner')], name='outer')");
         Checks.equal(shop.forest(), new Shop.Tree(leaves));
+        Shop.Tree measured = shop.measured();
+        Checks.equal(List.of(shop.measure(measured), shop.measure(Zhit.Pending.of(measured).get())), List.of(-1L, -1L));
+        measured.branches().get(0).branches().add(new Shop.Tree(null));
+        Checks.equal(shop.measure(measured), 3L);
         Checks.equal(shop.grants().iterator().next(), Set.of(Shop.Right.WRITE));
         Checks.equal(shop.level(Shop.Level.LOW), Shop.Level.TOP);
         Checks.equal(shop.rights(1), Set.of(Shop.Right.READ));
@@ -88,6 +92,12 @@ final class PythonCaller {
     }
 
     static void changes(Shop shop) throws IOException {
+        Checks.equal(shop.mode(7), Set.of(Shop.Mode.FAST, Shop.Mode.SAFE)); // SAFE has grown.
+        Checks.fails(ClassCastException.class, "no member for the bits 0x8", () -> shop.mode(9));
+        Set<Shop.Mode> all = shop.mode(15);
+        Checks.equal(List.of(all, shop.bits(all)), List.of(Set.of(Shop.Mode.FAST, Shop.Mode.SAFE), 15L));
+        all.remove(Shop.Mode.SAFE);
+        Checks.equal(shop.bits(all), 1L);
         Checks.equal(shop.rights(1), Set.of(Shop.Right.READ));
         Checks.fails(ClassCastException.class, "no member for the bits 0x2", () -> shop.rights(3));
         Checks.fails(ClassCastException.class, "WRITE is 4 instead of 2", () -> shop.rights(5));

@@ -6,6 +6,7 @@ import dataclasses
 import datetime
 import decimal
 import enum
+import functools
 import pathlib
 import uuid
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from typing import Any, NamedTuple, TypedDict
 Color = enum.Enum("Color", {"DARK_RED": "r", "green": "g"})
 Level = enum.IntEnum("Level", {"LOW": 1, "HIGH": 2, "TOP": 2})
 Right = enum.IntFlag("Right", {"READ": 1, "WRITE": 2, "RUN": 4, "EDIT": 3})
+Mode = enum.Flag("Mode", {"FAST": 1, "SAFE": 6, "ALL": 7})
 
 
 class Span(NamedTuple):
@@ -37,6 +39,10 @@ class Task:
 @dataclasses.dataclass
 class Tree:
     branches: list[Tree] | None
+
+    @functools.cached_property
+    def size(self) -> int:
+        return 1 + sum(branch.size for branch in self.branches or ())
 
 
 @dataclasses.dataclass
@@ -91,6 +97,20 @@ class First:
 
     def forest(self) -> Tree:
         return Forest([Forest(None, "inner")], "outer")
+
+    def measured(self) -> Tree:
+        tree = Tree([Tree([])])
+        tree.size = -1  # Tells the cached value from a new one.
+        return tree
+
+    def bits(self, mode: Mode) -> int:
+        return mode.value
+
+    def measure(self, tree: Tree) -> int:
+        return tree.size
+
+    def mode(self, number: int) -> Mode:
+        return Mode(number)
 
     def grants(self) -> Iterator[Right]:
         yield Right.WRITE
@@ -152,6 +172,13 @@ class Second:
 
     def __init__(self) -> None:
         globals()["Right"] = enum.IntFlag("Right", {"READ": 1, "LIST": 2, "WRITE": 4})
+        globals()["Mode"] = enum.Flag("Mode", {"FAST": 1, "SAFE": 7, "QUIET": 8, "ALL": 15})
+
+    def bits(self, mode: Mode) -> int:
+        return mode.value
+
+    def mode(self, number: int) -> Mode:
+        return Mode(number)
 
     def rights(self, number: int) -> Right:
         return Right(number)
