@@ -1,6 +1,7 @@
 //! A server's methods and types, checked and resolved.
 
-use std::collections::HashSet;
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,14 +10,20 @@ use crate::listed;
 use crate::method::{Method, Parameter, Passing};
 use crate::types::{Declared, MAX_DEPTH, Type};
 
+/// Limits the time for the search for cycles among bases, because a worker parses the lists of untrusted servers. It
+/// suffices for 100,000 classes that are ten levels deep.
+const MAX_INHERITANCE_STEPS: usize = 2_000_000;
+
 /// A server's methods and types, in the server's order. Names are unique within each list, and may be any text.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The language of the server.
     pub server: Server,
     /// The doc string of the served class. It is never blank, and has no control characters except line feeds between
     /// its lines, and none that change the direction of text. Each language must still escape its own syntax.
     pub doc: Option<String>,
+    /// The parameters of `open`, if a Python server lists them.
+    pub constructor: Option<Method>,
     /// The methods of the server itself.
     pub methods: Vec<Method>,
     /// The classes of handles.
@@ -39,7 +46,7 @@ pub enum Server {
 }
 
 /// A class of handles.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Class {
     /// The server's name for it.
     pub name: String,
@@ -52,7 +59,7 @@ pub struct Class {
 }
 
 /// A record.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The server's name for it.
     pub name: String,
@@ -65,7 +72,7 @@ pub struct Record {
 }
 
 /// The marker of a Python record.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
     /// The key `$`: `dataclass` or `namedtuple`.
     pub kind: &'static str,
@@ -74,7 +81,7 @@ pub struct Marker {
 }
 
 /// A field of a record.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
     /// The server's name for it.
     pub name: String,
@@ -85,7 +92,7 @@ pub struct Field {
 }
 
 /// An enum, or the bits of flags.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enum {
     /// The server's name for it.
     pub name: String,
@@ -100,7 +107,7 @@ pub struct Enum {
 }
 
 /// A member of an enum.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The server's name for it.
     pub name: String,
@@ -120,9 +127,8 @@ impl Enum {
 
     /// Returns the members that are not aliases of earlier ones.
     pub fn constants(&self) -> impl Iterator<Item = &Member> {
-        self.members
-            .iter()
-            .filter(|member| self.canonical(member).name == member.name)
+        let mut seen = HashSet::new();
+        (self.members.iter()).filter(move |member| member.number.is_none_or(|number| seen.insert(number)))
     }
 }
 
@@ -140,38 +146,43 @@ impl Description {
         let classes = unique(listed.classes.iter().map(|one| &one.name).chain(owners), |name| name);
         let records = unique(&listed.records, |one| &one.name);
         let enums = unique(&listed.enums, |one| &one.name);
-        let declared = |name: &str| {
-            let handle = classes.iter().position(|one| *one == name).map(Type::Handle);
-            handle
-                .or_else(|| records.iter().position(|one| one.name == name).map(Type::Record))
-                .or_else(|| enums.iter().position(|one| one.name == name).map(Type::Enum))
-        };
+        // Among namesakes, the last entry wins.
+        let names: HashMap<&str, Type> = (enums.iter().map(|one| &one.name).zip((0..).map(Type::Enum)))
+            .chain(records.iter().map(|one| &one.name).zip((0..).map(Type::Record)))
+            .chain(classes.iter().copied().zip((0..).map(Type::Handle)))
+            .map(|(name, kind)| (name.as_str(), kind))
+            .collect();
+        let declared = |name: &str| names.get(name).cloned();
         let reader = Reader {
             server,
             declared: &declared,
         };
+        let mut owned: HashMap<Option<&String>, Vec<&listed::Method>> = HashMap::new();
+        for method in &listed.methods {
+            owned.entry(method.class.as_ref()).or_default().push(method);
+        }
         let methods = |class: Option<usize>| -> Result<Vec<Method>, String> {
-            let own = listed
-                .methods
-                .iter()
-                .filter(|one| one.class.as_ref() == class.map(|index| classes[index]));
-            unique(own, |one| &one.name)
+            let own = owned.get(&class.map(|index| classes[index])).into_iter().flatten();
+            unique(own.copied(), |one| &one.name)
                 .into_iter()
                 .map(|one| reader.method(one, class))
                 .collect()
         };
+        // The listed classes come first among `classes`.
+        let documented = unique(&listed.classes, |one| &one.name);
         let class = |index: usize| {
-            let own = listed.classes.iter().find(|one| one.name == *classes[index]);
             methods(Some(index)).map(|methods| Class {
                 name: classes[index].clone(),
-                doc: own.and_then(|one| read_doc(one.doc.as_deref())),
+                doc: documented.get(index).and_then(|one| read_doc(one.doc.as_deref())),
                 bases: Vec::new(),
                 methods,
             })
         };
+        let constructor = listed.constructor.as_ref().map(|one| reader.method(one, None));
         let mut description = Self {
             server,
             doc: read_doc(listed.doc.as_deref()),
+            constructor: constructor.transpose()?,
             methods: methods(None)?,
             classes: (0..classes.len()).map(class).collect::<Result<_, _>>()?,
             records: records.iter().map(|one| reader.record(one)).collect::<Result<_, _>>()?,
@@ -181,24 +192,42 @@ impl Description {
                 .map(|one| one.name.clone())
                 .collect(),
         };
-        for one in &listed.classes {
+        description.add_bases(&listed.classes, &declared).map_err(invalid)?;
+        Ok(description)
+    }
+
+    /// Skips each base that would close a cycle.
+    fn add_bases(&mut self, listed: &[listed::Class], declared: Declared) -> Result<(), String> {
+        let (mut steps, mut seen) = (0, HashSet::new());
+        for one in listed {
             for base in &one.bases {
                 if let (Some(Type::Handle(class)), Some(Type::Handle(base))) = (declared(&one.name), declared(base))
-                    && !description.is_a(base, class)
-                    && !description.classes[class].bases.contains(&base)
+                    && seen.insert((class, base))
                 {
-                    description.classes[class].bases.push(base);
+                    let lineage = self.lineage(base);
+                    steps += self.links_among(&lineage);
+                    if steps > MAX_INHERITANCE_STEPS {
+                        return Err("its classes have too many ancestors; declare fewer bases".to_owned());
+                    }
+                    if !lineage.contains(&class) {
+                        self.classes[class].bases.push(base);
+                    }
                 }
             }
         }
-        Ok(description)
+        Ok(())
+    }
+
+    /// Returns the number of steps that it took to find this lineage.
+    pub(crate) fn links_among(&self, lineage: &[usize]) -> usize {
+        lineage.iter().map(|class| 1 + self.classes[*class].bases.len()).sum()
     }
 
     /// Returns a class and then each of its ancestors once, depth first.
     pub fn lineage(&self, class: usize) -> Vec<usize> {
-        let (mut found, mut waiting) = (Vec::new(), vec![class]);
+        let (mut found, mut seen, mut waiting) = (Vec::new(), HashSet::new(), vec![class]);
         while let Some(next) = waiting.pop() {
-            if !found.contains(&next) {
+            if seen.insert(next) {
                 found.push(next);
                 waiting.extend(self.classes[next].bases.iter().rev());
             }
@@ -226,11 +255,13 @@ impl Description {
     /// Returns the methods that a handle of this class runs, including inherited ones. A class's method hides those of
     /// its ancestors, and among unrelated bases the first one wins.
     pub fn methods_of(&self, class: usize) -> Vec<&Method> {
-        let mut found: Vec<(usize, &Method)> = Vec::new();
+        let (mut found, mut places) = (Vec::<(usize, &Method)>::new(), HashMap::new());
         for owner in self.lineage(class) {
+            let ancestors = LazyCell::new(|| self.lineage(owner).into_iter().collect::<HashSet<_>>());
             for method in &self.classes[owner].methods {
-                match found.iter_mut().find(|(_, other)| other.name == method.name) {
-                    Some(hidden) if self.is_a(owner, hidden.0) => *hidden = (owner, method),
+                let place = *places.entry(&method.name).or_insert(found.len());
+                match found.get_mut(place) {
+                    Some(hidden) if ancestors.contains(&hidden.0) => *hidden = (owner, method),
                     Some(_) => {}
                     None => found.push((owner, method)),
                 }
@@ -354,6 +385,7 @@ impl Reader<'_> {
             },
             sends_pieces: listed.pieces,
             takes_more: listed.more,
+            takes_more_keywords: listed.more_keywords,
         })
     }
 

@@ -8,6 +8,7 @@ pub(crate) struct Types {
     pub language: String,
     pub doc: Option<String>,
     pub methods: Vec<Method>,
+    pub constructor: Option<Method>,
     #[serde(default)]
     pub classes: Vec<Class>,
     #[serde(default)]
@@ -28,6 +29,7 @@ pub(crate) struct Method {
     pub result: String,
     pub pieces: bool,
     pub more: bool,
+    pub more_keywords: bool,
 }
 
 /// A parameter, or a field of a record.

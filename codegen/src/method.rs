@@ -20,6 +20,8 @@ pub struct Method {
     /// Whether Python takes extra positional arguments. A call that has some must pass all of [`Method::positions`]
     /// by position, guarded by `names`.
     pub takes_more: bool,
+    /// Whether Python takes extra arguments by name.
+    pub takes_more_keywords: bool,
 }
 
 /// A parameter of a method.

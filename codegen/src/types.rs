@@ -48,8 +48,8 @@ pub enum Type {
     Path,
     /// `T?`. `T` is never optional itself, nor `Any`.
     Optional(Box<Type>),
-    /// `T[]`, or `T[4]`, whose length the server checks.
-    List(Box<Type>),
+    /// `T[]`, `T[4]` or `T[n]`.
+    List(Box<Type>, Length),
     /// `set<T>`.
     Set(Box<Type>),
     /// `dict<K, V>`, or `map<V>`, whose keys are `Text`.
@@ -64,6 +64,48 @@ pub enum Type {
     Record(usize),
     /// An enum or flags, with the index in [`Description::enums`](crate::Description::enums).
     Enum(usize),
+}
+
+static PLAIN: [(&str, Type); 19] = [
+    ("any", Type::Any),
+    ("bool", Type::Bool),
+    ("uint8", Type::Uint8),
+    ("int16", Type::Int16),
+    ("int", Type::Int),
+    ("int64", Type::Int64),
+    ("float", Type::Float),
+    ("double", Type::Double),
+    ("text", Type::Text),
+    ("text|bytes", Type::TextOrBytes),
+    ("bytes", Type::Bytes),
+    ("stream", Type::Stream),
+    ("timedelta", Type::Timedelta),
+    ("datetime", Type::Datetime),
+    ("date", Type::Date),
+    ("time", Type::Time),
+    ("decimal", Type::Decimal),
+    ("uuid", Type::Uuid),
+    ("path", Type::Path),
+];
+
+/// The length of a list, which a C server checks in arguments.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Length {
+    /// Any length.
+    Free,
+    /// Exactly this many items.
+    Fixed(u64),
+    /// The value of the parameter with this name, or else the length of the other lists that use the name.
+    Tied(String),
+}
+
+impl Length {
+    fn parse(text: &str) -> Self {
+        match text.trim() {
+            "" => Self::Free,
+            text => text.parse().map_or_else(|_| Self::Tied(text.to_owned()), Self::Fixed),
+        }
+    }
 }
 
 /// Finds the class, record or enum with a name.
@@ -89,8 +131,8 @@ impl Type {
                 nullable @ (Self::Any | Self::Optional(_)) => nullable,
                 other => Self::Optional(other.into()),
             }
-        } else if let Some((item, _length)) = text.strip_suffix(']').and_then(|rest| rest.rsplit_once('[')) {
-            Self::List(part(item)?.into())
+        } else if let Some((item, length)) = text.strip_suffix(']').and_then(|rest| rest.rsplit_once('[')) {
+            Self::List(part(item)?.into(), Length::parse(length))
         } else if let Some((name, items)) = text.strip_suffix('>').and_then(|rest| rest.split_once('<')) {
             match (name, split(items).as_slice()) {
                 ("set", [item]) => Self::Set(part(item)?.into()),
@@ -108,28 +150,13 @@ impl Type {
     }
 
     fn plain(name: &str) -> Option<Self> {
-        Some(match name {
-            "any" => Self::Any,
-            "bool" => Self::Bool,
-            "uint8" => Self::Uint8,
-            "int16" => Self::Int16,
-            "int" => Self::Int,
-            "int64" => Self::Int64,
-            "float" => Self::Float,
-            "double" => Self::Double,
-            "text" => Self::Text,
-            "text|bytes" => Self::TextOrBytes,
-            "bytes" => Self::Bytes,
-            "stream" => Self::Stream,
-            "timedelta" => Self::Timedelta,
-            "datetime" => Self::Datetime,
-            "date" => Self::Date,
-            "time" => Self::Time,
-            "decimal" => Self::Decimal,
-            "uuid" => Self::Uuid,
-            "path" => Self::Path,
-            _ => return None,
-        })
+        let found = PLAIN.iter().find(|(known, _)| *known == name);
+        found.map(|(_, kind)| kind.clone())
+    }
+
+    /// Returns the server's name for a type that has no parts and needs no declaration.
+    pub(crate) fn plain_name(&self) -> Option<&'static str> {
+        PLAIN.iter().find(|(_, kind)| kind == self).map(|(name, _)| *name)
     }
 
     /// Returns `T` for `T?`, and any other type unchanged.
@@ -152,7 +179,7 @@ impl Type {
     /// Returns the types that this one is written with. A record's fields do not count.
     pub fn parts(&self) -> Vec<&Self> {
         match self {
-            Self::Optional(item) | Self::List(item) | Self::Set(item) | Self::Generator(item) => vec![item],
+            Self::Optional(item) | Self::List(item, _) | Self::Set(item) | Self::Generator(item) => vec![item],
             Self::Dict(key, value) => vec![key, value],
             Self::Tuple(items) => items.iter().collect(),
             _ => Vec::new(),
@@ -172,6 +199,7 @@ fn split(list: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
+    use super::Length::{Fixed, Free, Tied};
     use super::Type::{self, Any, Dict, Double, Generator, Int, List, Optional, Record, Set, Text, Tuple};
 
     fn parse(text: &str) -> Type {
@@ -180,8 +208,9 @@ mod tests {
 
     #[test]
     fn suffixes_apply_from_left_to_right() {
-        assert_eq!(parse("Row?[]"), List(Optional(Record(3).into()).into()));
-        assert_eq!(parse("double[4]?"), Optional(List(Double.into()).into()));
+        assert_eq!(parse("Row?[]"), List(Optional(Record(3).into()).into(), Free));
+        assert_eq!(parse("double[4]?"), Optional(List(Double.into(), Fixed(4)).into()));
+        assert_eq!(parse("int[n]"), List(Int.into(), Tied("n".to_owned())));
     }
 
     #[test]

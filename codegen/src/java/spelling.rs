@@ -194,9 +194,9 @@ impl<'a> Spelling<'a> {
             Type::Decimal => "BigDecimal",
             Type::Uuid => "UUID",
             Type::Optional(inner) => return self.boxed(inner, place),
-            Type::List(item) if self.is_packed(item) && **item == Type::Uint8 => "byte[]",
-            Type::List(item) if self.is_packed(item) => return self.java(item, place) + "[]",
-            Type::List(_) => return self.generic("List", kind, place),
+            Type::List(item, _) if self.is_packed(item) && **item == Type::Uint8 => "byte[]",
+            Type::List(item, _) if self.is_packed(item) => return self.java(item, place) + "[]",
+            Type::List(..) => return self.generic("List", kind, place),
             Type::Set(_) => return self.generic("Set", kind, place),
             Type::Dict(..) => return self.generic("Map", kind, place),
             Type::Generator(_) if place == Place::Result => return self.generic("Zhit.Items", kind, place),
@@ -267,7 +267,7 @@ impl<'a> Spelling<'a> {
             Type::Path => "PATH",
             Type::Time => "TIME",
             Type::Datetime if self.description.server == Server::Python => "DATETIME",
-            Type::List(item) if self.is_packed(item) && **item == Type::Uint8 => "UINT8S",
+            Type::List(item, _) if self.is_packed(item) && **item == Type::Uint8 => "UINT8S",
             Type::Enum(index) if !self.description.enums[*index].is_flags => return self.members(*index),
             _ => {
                 let java = self.boxed(kind, Place::Result);
@@ -328,7 +328,7 @@ impl<'a> Spelling<'a> {
         };
         match kind {
             Type::Optional(inner) => self.codec(inner) + ".orNull()",
-            Type::List(item) if !self.is_packed(item) => self.codec(item) + ".list()",
+            Type::List(item, _) if !self.is_packed(item) => self.codec(item) + ".list()",
             Type::Set(item) => self.codec(item) + ".set()",
             Type::Generator(item) => self.codec(item) + ".generator()",
             Type::Dict(..) => format!("Zhit.Codec.map({})", self.codecs_of(kind.parts())),

@@ -121,7 +121,7 @@ impl<'a> Types<'a> {
             Type::Record(index) => return named("record", &self.records[*index]),
             Type::Enum(index) if self.description.enums[*index].is_flags => return named("flags", &self.enums[*index]),
             Type::Enum(index) => return named("enum", &self.enums[*index]),
-            Type::List(_) | Type::Generator(_) => "list",
+            Type::List(..) | Type::Generator(_) => "list",
             Type::Set(_) => "set",
             Type::Dict(..) => "dict",
             Type::Tuple(_) => "tuple",
@@ -167,7 +167,7 @@ impl<'a> Types<'a> {
         match kind {
             Type::Optional(inner) => format!("{} | null", self.spell_without_placeholder(inner, position)),
             Type::Generator(item) if is_result => format!("AsyncGenerator<{}, unknown, void>", part(item)),
-            Type::List(item) | Type::Generator(item) => {
+            Type::List(item, _) | Type::Generator(item) => {
                 let array = match part(item) {
                     compound if compound.contains(' ') => format!("{readonly}({compound})[]"),
                     simple => format!("{readonly}{simple}[]"),
@@ -225,7 +225,7 @@ impl<'a> Types<'a> {
         let of = |helper: &str, part: &Type| format!("${helper}({})", self.reader(part));
         match kind {
             Type::Optional(inner) => of("readNullable", inner),
-            Type::List(item) => match self.typed_array(item) {
+            Type::List(item, _) => match self.typed_array(item) {
                 Some(_) if **item == Type::Int64 => "$readIntegers".to_owned(),
                 Some(class) => format!("$readNumbers<{class}>({class})"),
                 None => of("readList", item),
@@ -280,8 +280,8 @@ impl<'a> Types<'a> {
             Type::Datetime if is_python => "$writeDateOrText".to_owned(),
             Type::Timedelta => "$writeDuration".to_owned(),
             Type::Optional(inner) => format!("$writeOptional({})", self.writer(inner)?),
-            Type::List(item) if **item == Type::Uint8 => "$writeUint8s".to_owned(),
-            Type::List(item) | Type::Generator(item) => format!("$writeList({})", self.writer(item)?),
+            Type::List(item, _) if **item == Type::Uint8 => "$writeUint8s".to_owned(),
+            Type::List(item, _) | Type::Generator(item) => format!("$writeList({})", self.writer(item)?),
             Type::Set(item) => format!("$writeSet({})", self.writer(item)?),
             // A copy would lose the order that the client remembers for an object from Python.
             Type::Dict(key, value) if matches!(**key, Type::Text | Type::Any) && **value == Type::Any => return None,
