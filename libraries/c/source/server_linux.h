@@ -18,6 +18,10 @@ static inline int zhit_accept_(zhit_hit *hit) {
     if (hit->service && hit->service->owes_ready) { /* no thread accepts before all have run `setup` */
         hit->service->owes_ready = 0;
         zhit_send_all_(hit->fd, "Y\0\0\0\0", ZHIT_HEAD_);
+        const char *list = hit->service->list;
+        if (list) {
+            zhit_send_all_(hit->fd, list, ZHIT_HEAD_ + (size_t)zhit_get_number_(list + 1, 4));
+        }
     }
     return 1;
 }
@@ -148,7 +152,8 @@ static inline int zhit_init_system_(zhit_service_ *service) {
            (!zhit_has_lasting_threads_(&service->server) || zhit_init_sets_(system, service->listener));
 }
 
-static inline int zhit_serve(const zhit_server *server, const char *address) {
+/** Like zhit_serve. `list` is the frame in which zhit_methods.h hands over its methods, or NULL. */
+static inline int zhit_serve_listed_(const zhit_server *server, const char *address, const char *list) {
     zhit_service_ service;
     if (!zhit_init_service_(&service, server) || !zhit_preload_(address)) {
         return zhit_fail_start_();
@@ -159,6 +164,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     }
     service.is_tcp = address && zhit_has_scheme_(address);
     service.owes_ready = !address && getenv("ZHIT_READY");
+    service.list = list;
     service.slots = address || zhit_is_below_debugger_() ? NULL : zhit_lend_(&service.slot_count);
     if (!zhit_init_system_(&service)) {
         perror("cannot serve");
@@ -177,4 +183,8 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     int code = zhit_await_threads_(&service);
     zhit_own_copy_()->exit_code = code;
     exit(code);
+}
+
+static inline int zhit_serve(const zhit_server *server, const char *address) {
+    return zhit_serve_listed_(server, address, NULL);
 }

@@ -6,6 +6,7 @@ struct zhit_service_ {
     zhit_fd_ listener;
     int is_tcp;
     int owes_ready;    /* whether to send the ready frame on the next connection. One thread accepts at a time */
+    const char *list;  /* the frame that follows it with the list of methods, or NULL */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
     size_t thread_limit; /* how many lasting threads there must be; 0: as many as Hits */

@@ -53,6 +53,7 @@ _MAY_STOP_AT, _TRACEBACK_PIPE_AT = 32, 88  # As in src/worker/process/memory.rs.
 _SLOT_BYTES, _THREAD_AT = 4800, 4088  # The size of a slot's part of that memory, and an offset in it. As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # `retire` sets this instead of `_memory` if a `Pool` started the server without a worker.
+_greetings: list[Callable[[], bytes]] = []  # Each returns a frame that follows `READY`. `zhit.host` lists its methods there.
 _before_first_hit: list[Callable[[], None]] = []  # A callback to run before the first Hit. Only copies of a template use it.
 _thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks `thread_time`.
 _freeing = threading.Lock()  # Held while collecting garbage, so that one thread cannot free another's state.

@@ -20,7 +20,7 @@ from .listener import admit
 from .process import _exit_now, _Sigterm
 from .requests import read_options
 from .serve import _Library
-from .state import _process, _servers, _sockets, thread
+from .state import _greetings, _process, _servers, _sockets, thread
 
 
 class _Server:
@@ -100,7 +100,7 @@ class _Server:
         if self.owes_ready:
             self.owes_ready = False
             with contextlib.suppress(OSError):
-                client.sendall(READY, NO_SIGPIPE)
+                client.sendall(READY + b"".join(greeting() for greeting in _greetings), NO_SIGPIPE)
         connection = _Connection(client)
         self._connections.add(connection)
         if self.is_stopping and not self.library.finish_hits:  # `stop` may have missed it.

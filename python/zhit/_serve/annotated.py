@@ -63,9 +63,10 @@ class _Place(NamedTuple):
 _Steps = abc.Generator[tuple[Any, _Place], str, str]
 
 
-def describe(cls: type, has_docs: bool = False) -> Fields:
+def describe(cls: type, has_docs: bool = False, has_types: bool = True) -> Fields:
+    """Without `has_types`, no annotation is evaluated, and each type is `any`."""
     handles = dict.fromkeys(classes.handle_types(cls))
-    found = _Types(handles, has_docs)
+    found = _Types(handles, has_docs, has_types)
     methods = [found.method(cls, name) for name in classes.public_methods(cls) if name not in classes.hooks_of(cls)]
     kinds = []
     for kind in handles:
@@ -98,11 +99,11 @@ def _annotations_of(cls: type) -> dict[str, Any]:
 class _Types:
     """Translates annotations into the type names that C servers use, and collects the records and enums they mention."""
 
-    def __init__(self, handles: abc.Collection[type], has_docs: bool) -> None:
+    def __init__(self, handles: abc.Collection[type], has_docs: bool, has_types: bool) -> None:
         self.records: list[Fields] = []
         self.enums: list[Fields] = []
         self.names: dict[type, str] = {}
-        self._handles, self._has_docs = handles, has_docs
+        self._handles, self._has_docs, self._has_types = handles, has_docs, has_types
         self._taken = set(_RESERVED)
         self._scopes: dict[type, dict[str, type]] = {}  # The classes that an annotation inside a class can name.
         # For each annotation that was spelled: its text, whether it reached a recursive alias, and the objects whose ids are in the key.
@@ -157,6 +158,8 @@ class _Types:
         return name
 
     def _spell(self, hint: Any, place: _Place) -> str:
+        if not self._has_types:
+            return UNKNOWN
         stack = [self._once(hint, place)]
         text: Any = None
         while stack:

@@ -144,6 +144,29 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
            zhitm_check_defaults_(service, &service->broadcasts) && zhitm_check_docs_(service);
 }
 
+#ifndef _WIN32
+/** Returns the frame with the list of methods if the worker asks for it, and otherwise NULL. */
+static inline const char *zhitm_list_frame_(zhitm_service_ *service) {
+    zhit_call call;
+    memset(&call, 0, sizeof call);
+    if (!getenv("ZHIT_INTERFACE") || !(call.page = zhitm_new_page_(&service->context))) {
+        return NULL;
+    }
+    zhitm_buffer_ *list = &call.page->results;
+    zhitm_describe_service_(&call);
+    char *frame = NULL;
+    if (list->room == ZHITM_HAS_ROOM_ && list->bytes) {
+        frame = (char *)zhitm_allocate_(&service->arena, ZHIT_HEAD_ + list->length);
+    }
+    if (frame) {
+        zhit_put_head_(frame, 'I', list->length);
+        memcpy(frame + ZHIT_HEAD_, list->bytes, list->length);
+    }
+    zhitm_free_page_(call.page);
+    return frame;
+}
+#endif
+
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
 #ifndef _WIN32
     if (!zhit_preload_(address)) { /* fork first, because the handle numbers below depend on the copy's pid */
@@ -166,7 +189,11 @@ static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
         server.teardown = service->user.teardown ? zhitm_on_teardown_ : free;
     }
     server.exit_after_lost_ms = service->user.exit_after_lost_ms;
+#ifdef _WIN32
     return zhit_serve(&server, address);
+#else
+    return zhit_serve_listed_(&server, address, zhitm_list_frame_(service));
+#endif
 }
 
 static inline int zhit_serve_methods(const zhit_methods *server, const char *address) {
