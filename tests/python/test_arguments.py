@@ -19,7 +19,7 @@ from zhit._load import statements
 both = pytest.mark.modes("program", "children")
 
 VALUES = {
-    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits", "max_waiting", "shrink_after"], 60),
+    **dict.fromkeys(["wait", "timeout", "kill_after", "start_wait", "idle", "grace", "max_hits", "max_waiting", "shrink_after"], 60),
     **dict.fromkeys(["stop_first", "preload", "pickle", "sandbox", "logging", "record_raised", "output_in_errors"], True),
     **dict.fromkeys(["certificate", "ca"], "probe.py"),
     "keep_connection": False,
@@ -92,6 +92,8 @@ def test_each_mode_warns_and_refuses_as_the_notes_say(here, monkeypatch, warning
     listed = next(line for line in section.splitlines() if line.startswith(f"| {row}")).split("|")
     monkeypatch.setenv("ZHIT_CHILD_SERVERS", "1")
     arguments = {name: value for name, value in VALUES.items() if name not in (*LEFT_OUT[row], *names_in(listed[4]))}
+    if "in_process" not in arguments and "address" not in arguments:
+        del arguments["kill_after"]  # It contradicts `slots`.
     for name in names_in(listed[4]):
         with raises(ValueError, f"cannot use {name} with"):
             zhit.Pool("probe:Probe", **arguments, **{name: VALUES[name]})
@@ -117,6 +119,17 @@ def test_durations_are_those_of_the_program(site):
         equal(refusal_of_program(site, duration), "--timeout")
         with raises(ValueError, "cannot use timeout="):
             serve_flags.seconds("timeout", duration)
+
+
+def test_kill_after_must_be_a_time_and_needs_one_slot_for_each_server(monkeypatch):
+    for wrong in -1, "5", "soon":
+        with raises(ValueError, "kill_after="):
+            zhit.Executor(1, kill_after=wrong)
+    monkeypatch.setattr(serve_flags.cores, "available", lambda: 1)
+    for slots in 2, "auto":
+        with raises(ValueError, f"cannot use kill_after with slots={slots!r}"):
+            zhit.Pool("probe:Probe", slots=slots, kill_after=0)
+    zhit.Pool("probe:Probe", processes=2, slots=2, kill_after=0)
 
 
 def test_a_builtin_type_in_handles_is_refused():

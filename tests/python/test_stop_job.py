@@ -3,6 +3,7 @@
 import concurrent.futures
 import importlib
 import json
+import math
 import os
 import socket
 import sys
@@ -29,6 +30,8 @@ def work(name, how="return"):
         ctypes.PyDLL(None).sleep(600)  # It keeps the GIL.
     elif how == "program":
         subprocess.run(["sh", "-c", f"echo $$ > {name}.child; exec sleep 600"])
+    elif how == "slow":
+        time.sleep(1.2)  # This outlasts the default `kill_after`.
     elif how == "wait":
         while not os.path.exists(f"{name}.go"):
             time.sleep(0.01)
@@ -88,6 +91,24 @@ def test_a_job_is_cancelled_or_notices_its_stop_or_loses_its_process(lib, capfd)
         equal([executor.stop_job(future) for future in (other, waiting, hanging)], [False] * 3)
         assert not Path("waiting").exists()
     equal([line for line in capfd.readouterr().err.splitlines() if "lost" in line or "failed" in line], [])
+
+
+@pytest.mark.modes("program", "children")
+def test_kill_after_lets_a_late_job_finish_even_beyond_grace(lib):
+    with zhit.Pool(lib.Work, kill_after=math.inf, grace=0.3, wait=PATIENCE) as pool:
+        pid = pool.call("work", "first")
+        with raises(zhit.Timeout):
+            pool.options(timeout=0.2).call("work", "late", "slow")
+        equal(pool.call("work", "next"), pid)
+
+
+@pytest.mark.modes("program", "children")
+def test_kill_after_lets_a_stopped_job_finish(lib):
+    with zhit.ProcessPoolExecutor(1, kill_after="1m", import_script=False) as executor:
+        future = executor.submit(lib.work, "stopped", "slow")
+        pid = begun("stopped")
+        executor.stop_job(future)
+        equal(executor.submit(lib.work, "next").result(PATIENCE), pid)
 
 
 @pytest.fixture

@@ -61,6 +61,15 @@ def sizes(processes: cores.Size | None, slots: cores.Size | None, minimum: int |
     return processes, slots, min(minimum, processes or 1) if is_auto and type(minimum) is int else minimum
 
 
+def check_kill_after(processes: cores.Size | None, slots: cores.Size | None) -> None:
+    """Call this before "auto" is resolved, so that the error doesn't depend on the host's cores."""
+    if slots not in (None, processes or 1):
+        raise ValueError(
+            f"cannot use kill_after with slots={slots!r}: zhit kills only a server that has one slot; "
+            f"write processes={slots!r} instead, or leave out kill_after"
+        )
+
+
 def pool_size(name: str, given: cores.Size) -> int:
     """Validates a number of servers or slots."""
     if cores.is_auto(given):
@@ -83,7 +92,8 @@ def flags(
     for name, duration in times.items():
         if (duration := limit(duration)) is not None:
             seconds(name, duration)
-            found.append(f"--{name}={duration}" if isinstance(duration, str) else f"--{name}={_milliseconds(name, duration)}ms")
+            text = duration if isinstance(duration, str) else f"{_milliseconds(name, duration)}ms"
+            found.append(f"--{name.replace('_', '-')}={text}")
     return found + size_flags("max_memory", max_memory)
 
 

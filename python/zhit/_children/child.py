@@ -20,7 +20,6 @@ from zhit.server import CANCELLED
 
 TICK_SECONDS = 0.05  # How often to check for a deadline, a cancellation or the server's exit during a call.
 EXIT_SECONDS = 5  # How long a server gets to exit after closing its socket, and an idle server gets to answer.
-KILL_SECONDS = 0.5  # How long a call may keep running after its deadline or a stop request, as with `zhit serve`.
 INTERRUPT_SECONDS = 2  # How long a call may keep running after Ctrl-C.
 ASK_SECONDS = 5  # How long `ask_all` waits before it considers a server hung.
 
@@ -90,8 +89,8 @@ class _Channel:
 class Child:
     """Only this server's thread may call these methods, except for `broadcast`, `interrupt`, `has_open_hit` and `is_ending_hit`."""
 
-    def __init__(self, process: Process, grace: float) -> None:
-        self.process, self.pid, self._grace = process, process.popen.pid, grace
+    def __init__(self, process: Process, grace: float, kill_after: float) -> None:
+        self.process, self.pid, self._grace, self._kill_after = process, process.popen.pid, grace, kill_after
         self._hits, self._broadcasts = (_Channel(process, each) for each in process.sockets)
         self._broadcasting = threading.Lock()
         self.requests = 0
@@ -185,11 +184,12 @@ class Child:
                 call.reports.append((done, total, payload[_NUMBERS[kind].size :].decode()))
                 call.wake()
             if self._must_interrupt and self.method:
-                self._must_interrupt, self._grace = False, min(self._grace, INTERRUPT_SECONDS)
+                self._must_interrupt = False
+                self._grace, self._kill_after = min(self._grace, INTERRUPT_SECONDS), min(self._kill_after, INTERRUPT_SECONDS)
                 self.process.interrupt()
             now = time.monotonic()
             if lease.is_stopped:
-                call.is_cancelled, deadline, kill_at = True, math.inf, min(kill_at, now + KILL_SECONDS)
+                call.is_cancelled, deadline, kill_at = True, math.inf, min(kill_at, now + self._kill_after)
             if now > kill_at:
                 self.process.kill()
                 call.finish(Failed(CANCELLED, f"the server (pid {self.pid}) was killed, because its job was stopped{self._during()}"))
@@ -201,7 +201,8 @@ class Child:
                 call.is_cancelled, ended_at = True, min(ended_at, now)
                 if call.flow:
                     call.flow.end()
-            if now > min(ended_at + self._grace, deadline + KILL_SECONDS):
+            # `grace` limits only a call that its caller abandoned before the deadline.
+            if now > deadline + self._kill_after or (ended_at < deadline and now > ended_at + self._grace):
                 raise Gone("was killed, because it hung")
             # The cancel frame must not land in the middle of the request.
             if call.is_cancelled and has_arrived and not has_cancelled and not is_sending():

@@ -35,6 +35,7 @@ class Limits(NamedTuple):
     start_wait: float
     wait: float = 10
     timeout: float = 30
+    kill_after: float = 0.5
     grace: float = 10
     idle: float = float("inf")
 
@@ -166,7 +167,7 @@ class Group:
 
     def _run_server(self) -> Failure | None:
         """Runs one server until it exits. Returns the failure if it could not start."""
-        child = Child(self._spawn(), self._limits.grace)
+        child = Child(self._spawn(), self._limits.grace, self._limits.kill_after)
         try:
             with self._changed:
                 self.threads[threading.current_thread()] = child
