@@ -3,6 +3,7 @@
 
 mod doubts;
 mod exposure;
+mod granted;
 mod paths;
 mod resolved;
 mod sqlite;
@@ -20,9 +21,10 @@ use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 
 use rustix::fs::{Access, access};
 use tracing::warn;
-use zhit_core::text::SANDBOX_HINT;
+use zhit_core::text::{SANDBOX_HINT, one_line};
 
 pub use self::exposure::{OwnFiles, check_exposure};
+pub use self::granted::Granted;
 use self::paths::Link;
 use self::resolved::Resolved;
 use self::sqlite::ReservedNumber;
@@ -53,7 +55,7 @@ fn parent_of_homes() -> PathBuf {
 pub struct Sandbox {
     allowed: Allowed,
     guards: Guards,
-    system: Vec<PathBuf>,
+    system: Arc<[PathBuf]>,
     /// The user's home directory; empty if it is unknown.
     user_home: PathBuf,
     /// The paths of `allowed.home`, relative to the home directory.
@@ -67,6 +69,8 @@ pub struct Sandbox {
     /// SQLite's directory itself, or if the limit on open files is too low.
     home_fd: Option<ReservedNumber>,
     has_advised: Once,
+    /// The grants of the lasting processes that have started since the last reload.
+    watched: Mutex<Vec<Weak<Granted>>>,
 }
 
 /// Everything that one process needs to enter the sandbox. Keep it until the process has started.
@@ -91,9 +95,18 @@ impl SandboxEntry {
     }
 }
 
-/// How a server is related to the processes in other private directories.
+/// How a process is related to the processes in other private directories.
 #[derive(Clone, Copy, Debug)]
 pub enum Role<'a> {
+    /// A handler's program, which is unrelated to them.
+    Program {
+        /// The directory against which relative paths are resolved.
+        dir: &'a Path,
+        /// Another directory in which it may write.
+        scratch: &'a Path,
+        /// Whether it may be running when a later request arrives.
+        outlives_request: bool,
+    },
     /// The server is unrelated to them.
     Alone,
     /// The server is a template. It may use all private directories, because its copies can only narrow the rules that
@@ -152,7 +165,7 @@ impl Sandbox {
         let sandbox = Self {
             allowed: allowed.clone(),
             guards,
-            system: paths::of_system(allowed.network),
+            system: paths::of_system(allowed.network).into(),
             user_home,
             in_home,
             parent,
@@ -160,6 +173,7 @@ impl Sandbox {
             homes: AtomicU64::new(0),
             home_fd,
             has_advised: Once::new(),
+            watched: Mutex::default(),
         };
         sandbox.check_links()?;
         for doubt in doubts::of(&sandbox, handler) {
@@ -174,45 +188,14 @@ impl Sandbox {
     }
 
     /// Sets up a new command to start in a fresh private directory with only the allowed variables. Variables that are
-    /// added later are passed through. The process may also write to `scratch`.
+    /// added later are passed through.
     ///
     /// # Errors
     /// A system error, as a message for the user.
-    pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<SandboxEntry, String> {
-        self.enclose_with(command, Role::Alone, |_| Some(Grant::Write.for_path(scratch?)))
-    }
-
-    /// Like [`enclose`](Self::enclose), for a server.
-    ///
-    /// # Errors
-    /// A system error, as a message for the user.
-    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<SandboxEntry, String> {
-        self.enclose_with(command, role, |home| match role {
-            Role::Alone => None,
-            Role::Template => Some(Grant::Write.for_path(home.path.parent()?)),
-            Role::CopyOf(template) => Some(Grant::Read.for_path(&template.path)),
-            Role::Kept(program, _) => Some(Grant::Read.for_path(program)),
-        })
-    }
-
-    /// Resolves the allowed paths now, for servers that start later.
-    ///
-    /// # Errors
-    /// If the working directory is unknown.
-    pub fn pin_paths(&self) -> io::Result<PinnedPaths> {
-        self.resolve().map(PinnedPaths)
-    }
-
-    /// `further` receives the new private directory, and may return one more path to grant.
-    fn enclose_with(
-        &self,
-        command: &mut Command,
-        role: Role<'_>,
-        further: impl Fn(&Home) -> Option<PathGrant>,
-    ) -> Result<SandboxEntry, String> {
+    pub fn enclose(&self, command: &mut Command, role: Role<'_>) -> Result<SandboxEntry, String> {
         let mut enclose = || {
-            let home = self.new_home(role)?;
-            let mut sandbox_entry = self.enclose_in(Arc::clone(&home), command, further(&home))?;
+            let home = self.new_home(role, command.get_program())?;
+            let mut sandbox_entry = self.enclose_in(Arc::clone(&home), command, self.further_grants(role, &home))?;
             if let Some(number) = home.fd {
                 command.env(sqlite::VARIABLE, sqlite::path_of(number));
             }
@@ -229,12 +212,74 @@ impl Sandbox {
         })
     }
 
+    /// Like [`enclose`](Self::enclose), for a server.
+    ///
+    /// # Errors
+    /// A system error, as a message for the user.
+    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<SandboxEntry, String> {
+        self.enclose(command, role)
+    }
+
+    fn further_grants(&self, role: Role<'_>, home: &Home) -> Vec<PathGrant> {
+        match role {
+            Role::Program { scratch, .. } => vec![Grant::Write.for_path(scratch)],
+            Role::Alone => Vec::new(),
+            Role::Template => Vec::from_iter(home.path.parent().map(|base| Grant::Write.for_path(base))),
+            Role::CopyOf(template) => vec![Grant::Read.for_path(&template.path)],
+            Role::Kept(program, _) => {
+                // An absolute path leads to its present target, whichever release opens it.
+                let present = Resolved::new(&self.allowed, &self.paths_in_home(), &home.resolved.dir);
+                let grants = home.resolved.grants_from(&present);
+                grants.chain([Grant::Read.for_path(program)]).collect()
+            }
+        }
+    }
+
+    /// Resolves the allowed paths now, for servers that start later.
+    ///
+    /// # Errors
+    /// If the working directory is unknown.
+    pub fn pin_paths(&self) -> io::Result<PinnedPaths> {
+        self.resolve(start_dir()).map(PinnedPaths)
+    }
+
+    /// Names a path that running processes are denied until a reload, if there is one.
+    pub fn advise_reload(&self) -> Option<String> {
+        let watched: Vec<_> = sync::lock(&self.watched).iter().filter_map(Weak::upgrade).collect();
+        let path = watched.iter().find_map(|granted| granted.lost_until_reload())?;
+        let fix = if self.allowed.keeper.is_some() {
+            "restart the pool"
+        } else {
+            "run zhit reload"
+        };
+        let path = one_line(&path.to_string_lossy()).to_string();
+        Some(format!(
+            "{path} was replaced, and the sandbox cannot read the new one; {fix}"
+        ))
+    }
+
+    /// A reload replaces the processes that are running now, so their lost paths need no more advice.
+    pub fn on_reload(&self) {
+        sync::lock(&self.watched).clear();
+    }
+
+    /// Records what a process is about to be granted.
+    fn watch(&self, resolved: &Arc<Resolved>, program: &OsStr, is_template: bool) -> Arc<Granted> {
+        let program = path_of(&resolved.locate(program));
+        let (resolved, system) = (Arc::clone(resolved), Arc::clone(&self.system));
+        let granted = Arc::new(Granted::new(resolved, system, program.as_deref(), is_template));
+        let mut watched = sync::lock(&self.watched);
+        watched.retain(|other| other.strong_count() > 0);
+        watched.push(Arc::downgrade(&granted));
+        granted
+    }
+
     /// Like [`enclose`](Self::enclose), for a debugger that reads the core file in a server's `home`.
     ///
     /// # Errors
     /// A system error.
     pub fn enclose_debugger(&self, command: &mut Command, home: &Arc<Home>) -> io::Result<SandboxEntry> {
-        self.enclose_in(Arc::clone(home), command, None)
+        self.enclose_in(Arc::clone(home), command, Vec::new())
     }
 
     /// The directory that contains the private directories.
@@ -294,50 +339,54 @@ impl Sandbox {
         self.in_home.iter().map(|name| self.user_home.join(name)).collect()
     }
 
-    fn resolve(&self) -> io::Result<Arc<Resolved>> {
-        let dir = std::path::absolute(start_dir())?;
+    fn resolve(&self, dir: &Path) -> io::Result<Arc<Resolved>> {
+        let dir = std::path::absolute(dir)?;
         Ok(Arc::new(Resolved::new(&self.allowed, &self.paths_in_home(), &dir)))
     }
 
-    fn new_home(&self, role: Role<'_>) -> io::Result<Arc<Home>> {
+    fn new_home(&self, role: Role<'_>, program: &OsStr) -> io::Result<Arc<Home>> {
+        let resolved = match role {
+            Role::Program { dir, .. } => self.resolve(dir)?,
+            Role::Alone | Role::Template => self.resolve(start_dir())?,
+            Role::CopyOf(template) => Arc::clone(&template.resolved),
+            Role::Kept(_, paths) => Arc::clone(&paths.0),
+        };
         let base = self.base()?;
         let path = base.path().join(self.homes.fetch_add(1, Ordering::Relaxed).to_string());
         DirBuilder::new().mode(0o700).create(&path)?;
-        let mut home = Home::new(path, &base);
+        let mut home = Home::new(path, &base, Arc::clone(&resolved));
         match role {
-            Role::Alone => {}
+            Role::Program { outlives_request, .. } if !outlives_request => {}
+            Role::Program { .. } | Role::Alone | Role::Kept(..) => {
+                home.granted = Some(self.watch(&resolved, program, false));
+            }
             Role::Template => {
-                home.resolved = Some(self.resolve()?);
+                home.granted = Some(self.watch(&resolved, program, true));
                 home.fd = self.home_fd.as_ref().map(ReservedNumber::get);
             }
             Role::CopyOf(template) => {
-                home.resolved.clone_from(&template.resolved);
+                home.granted.clone_from(&template.granted);
                 home.program.clone_from(&template.program);
             }
-            Role::Kept(_, paths) => home.resolved = Some(Arc::clone(&paths.0)),
         }
-        let resolved = home.resolved.as_deref();
-        let mut links = self.relative_links(resolved.map_or(start_dir(), |resolved| &resolved.dir));
+        let pins_targets = matches!(role, Role::Template | Role::CopyOf(_) | Role::Kept(..));
+        // Like a working directory, these links stay in their release when a link to the latest one is switched.
+        let mut links = self.relative_links(&resolved.dir);
         links.extend(self.in_home.iter().map(|name| (name.clone(), self.user_home.as_path())));
         for (name, dir) in paths::outermost(links) {
             let link = home.path.join(&name);
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
             let path = std::path::absolute(dir.join(name))?;
-            let pinned = resolved.and_then(|resolved| resolved.target_of(&path, &self.system));
-            symlink(pinned.unwrap_or(&path), link)?;
+            let pinned = pins_targets.then(|| resolved.target_of(&path, &self.system));
+            symlink(pinned.flatten().unwrap_or(&path), link)?;
         }
         Ok(Arc::new(home))
     }
 
-    fn enclose_in(
-        &self,
-        home: Arc<Home>,
-        command: &mut Command,
-        further: Option<PathGrant>,
-    ) -> io::Result<SandboxEntry> {
-        let dir = std::path::absolute(start_dir())?;
+    fn enclose_in(&self, home: Arc<Home>, command: &mut Command, further: Vec<PathGrant>) -> io::Result<SandboxEntry> {
+        let resolved = &home.resolved;
         if command.get_program().as_encoded_bytes().contains(&b'/') {
-            let mut absolute = Command::new(dir.join(command.get_program()));
+            let mut absolute = Command::new(resolved.locate(command.get_program()));
             absolute.args(command.get_args());
             *command = absolute;
         }
@@ -352,10 +401,6 @@ impl Sandbox {
             .env("TMPDIR", path)
             .env("ZHIT_SANDBOX", "1");
 
-        let resolved = match &home.resolved {
-            Some(resolved) => resolved.clone(),
-            None => self.resolve()?,
-        };
         // The first program to run in this directory is the server. Keep it readable, because a debugger needs its
         // symbols.
         let program = path_of(command.get_program()).and_then(|path| resolved.resolve(&path));
@@ -404,20 +449,21 @@ pub struct Home {
     path: PathBuf,
     base: Weak<TemporaryBase>,
     program: OnceLock<Option<PathBuf>>,
-    /// Set for a template, its copies and a kept program.
-    resolved: Option<Arc<Resolved>>,
+    resolved: Arc<Resolved>,
+    granted: Option<Arc<Granted>>,
     fd: Option<RawFd>,
 }
 
 impl Home {
-    fn new(path: PathBuf, base: &Arc<TemporaryBase>) -> Self {
+    fn new(path: PathBuf, base: &Arc<TemporaryBase>, resolved: Arc<Resolved>) -> Self {
         let base = Arc::downgrade(base);
         let program = OnceLock::new();
         Self {
             path,
             base,
             program,
-            resolved: None,
+            resolved,
+            granted: None,
             fd: None,
         }
     }
@@ -425,6 +471,11 @@ impl Home {
     /// Its absolute path.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// What its process was granted; `None` if that serves only one request.
+    pub const fn granted(&self) -> Option<&Arc<Granted>> {
+        self.granted.as_ref()
     }
 
     /// For a template, the descriptor number at which it must keep this directory open. In each copy, the same

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use zhit_core::health::{Event, HandlerFacts, Health, Report};
+use zhit_core::health::{Event, HandlerFacts, Health, Report, StartTest};
 use zhit_core::protocol::message::{Reentry, Register, ServerState, Work};
 use zhit_core::protocol::{Moment, SlotId, WorkerInstance};
 
@@ -15,6 +15,7 @@ use super::health::SharedHealth;
 use super::journal::Journals;
 use super::scratch::Scratch;
 use super::server::Servers;
+use super::start_test::Candidate;
 use super::{FixedOptions, Foreground};
 use crate::layout::Handler;
 use crate::net::Context;
@@ -38,6 +39,8 @@ pub(super) struct WorkerShared {
     pub(super) fixed: FixedOptions,
     /// The options after the last SIGHUP; new Hits use them.
     pub(super) reloadable: RwLock<Arc<Generation>>,
+    /// The options that a reload is testing.
+    pub(super) candidate: RwLock<Option<Candidate>>,
     /// `None` unless the worker is part of `zhit serve`.
     pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
@@ -171,18 +174,21 @@ impl WorkerShared {
 
     /// If a start failed for lack of a resource, checks whether that resource is available again.
     pub(super) fn check_resources(&self) {
-        if !self.health.read(Health::needs_resource_check) {
-            return;
+        if self.health.read(Health::needs_resource_check) {
+            let shortage = self.find_shortage(&self.reloadable());
+            self.health.on(clock::now(), Event::ResourcesChecked(shortage));
         }
-        let options = self.reloadable();
+    }
+
+    /// The resource that the host lacks to start the program in these options, if any.
+    pub(super) fn find_shortage(&self, options: &Generation) -> Option<String> {
         let control = SlotId {
             worker: self.presence.member().worker,
             number: 0,
         };
         let scratch = Arc::new(Scratch::new(self.presence.scratch(), control, "probe", &""));
         let context = self.request_context(control, &scratch, options.grace);
-        let shortage = HandlerProcess::find_shortage(&options.handler, &context, clock::now());
-        self.health.on(clock::now(), Event::ResourcesChecked(shortage));
+        HandlerProcess::find_shortage(&options.handler, &context, clock::now())
     }
 
     /// See [`Health::may_offer`].
@@ -192,10 +198,10 @@ impl WorkerShared {
     }
 
     /// Whether this worker can serve. `held_back` is the reason why it keeps its old handler, if it does.
-    pub(super) fn report(&self, held_back: Option<String>) -> Report {
+    pub(super) fn report(&self, start_test: Option<StartTest>, held_back: Option<String>) -> Report {
         let handler_facts = HandlerFacts {
             servers: self.servers.condition(),
-            start_test: self.reloadable().start_test.as_ref().map(|test| test.lock().clone()),
+            start_test,
             held_back,
         };
         self.health.read(|health| health.report(clock::now(), &handler_facts))
@@ -232,7 +238,25 @@ impl WorkerShared {
     }
 
     /// Sets the options for the next Hits.
-    pub(super) fn set_reloadable(&self, new_options: Generation) {
-        *sync::ignore_poison(self.reloadable.write()) = Arc::new(new_options);
+    pub(super) fn set_reloadable(&self, new_options: Arc<Generation>) {
+        *sync::ignore_poison(self.reloadable.write()) = new_options;
+    }
+
+    pub(super) fn candidate(&self) -> Option<Candidate> {
+        sync::ignore_poison(self.candidate.read()).clone()
+    }
+
+    /// A candidate that has passed must become the [current options](Self::set_reloadable) before it is removed here.
+    pub(super) fn set_candidate(&self, candidate: Option<Candidate>) {
+        *sync::ignore_poison(self.candidate.write()) = candidate;
+    }
+
+    /// Whether these options are neither being tested nor current.
+    pub(super) fn is_outdated(&self, options: &Arc<Generation>) -> bool {
+        // In this order, a candidate that is passing right now is found in at least one place.
+        let is_tested = self
+            .candidate()
+            .is_some_and(|one| Arc::ptr_eq(&one.generation, options));
+        !is_tested && !self.is_current(options)
     }
 }

@@ -1,16 +1,28 @@
-//! Shares a reload's [`StartTest`] between the control thread and the slots, and logs its result.
+//! Shares a reload's [`StartTest`] between the control thread and the slots.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
-use tracing::{error, info};
 use zhit_core::health::{Availability, StartTest};
 use zhit_core::protocol::Moment;
 
+use super::generation::Generation;
 use crate::layout::{Ends, Handler};
+use crate::os::Waker;
 use crate::sync;
 
+/// A generation that gets no Hits until its program has passed the test.
+#[derive(Clone)]
+pub(super) struct Candidate {
+    pub(super) generation: Arc<Generation>,
+    pub(super) test: Arc<SharedStartTest>,
+}
+
 #[derive(Debug)]
-pub(super) struct SharedStartTest(Mutex<StartTest>);
+pub(super) struct SharedStartTest {
+    test: Mutex<StartTest>,
+    /// Wakes the control thread, which acts on the verdict.
+    waker: Waker,
+}
 
 impl SharedStartTest {
     /// Whether this handler is a reused program that shows when its start-up has succeeded.
@@ -22,63 +34,45 @@ impl SharedStartTest {
         lifecycle.reuse.is_some() && (has_mark || lifecycle.init.is_some())
     }
 
-    pub(super) fn new(now: Moment) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(StartTest::new(now))))
+    pub(super) fn new(now: Moment, waker: Waker) -> Arc<Self> {
+        let test = Mutex::new(StartTest::new(now));
+        Arc::new(Self { test, waker })
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, StartTest> {
-        sync::lock(&self.0)
-    }
-
-    /// Records a slot's availability. Returns the candidate's reporter if this slot must start it now.
-    pub(super) fn on_slot(self: &Arc<Self>, slot: u32, availability: Availability) -> Option<StartReporter> {
-        let is_chosen = self.lock().on_slot(slot, availability);
-        is_chosen.then(|| StartReporter {
-            test: Arc::clone(self),
-            is_candidate: true,
-        })
-    }
-
-    /// The reporter for a program other than the candidate.
-    pub(super) fn reporter(self: &Arc<Self>) -> StartReporter {
-        StartReporter {
-            test: Arc::clone(self),
-            is_candidate: false,
+    /// Changes the test, and wakes the control thread if that had an effect.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut StartTest) -> T) -> T {
+        let mut test = sync::lock(&self.test);
+        let before = test.clone();
+        let result = change(&mut test);
+        if *test != before {
+            self.waker.wake();
         }
+        result
+    }
+
+    /// Records a slot's availability. Returns the candidate's reporter if this slot must run the test.
+    pub(super) fn on_slot(self: &Arc<Self>, slot: u32, availability: Availability) -> Option<StartReporter> {
+        let is_chosen = self.update(|test| test.on_slot(slot, availability));
+        is_chosen.then(|| StartReporter(Arc::clone(self)))
     }
 }
 
-/// Reports how one program's start-up ended. If the candidate's reporter is dropped first, the test counts as skipped.
+/// Reports how the candidate's start-up ended. If it is dropped first, the test counts as skipped.
 #[derive(Debug)]
-pub(super) struct StartReporter {
-    test: Arc<SharedStartTest>,
-    is_candidate: bool,
-}
+pub(super) struct StartReporter(Arc<SharedStartTest>);
 
 impl StartReporter {
-    pub(super) const fn is_candidate(&self) -> bool {
-        self.is_candidate
-    }
-
     pub(super) fn pass(self) {
-        if self.test.lock().on_started() {
-            info!("the reloaded program has started");
-        }
+        self.0.update(StartTest::on_started);
     }
 
     pub(super) fn fail(self, cause: &str) {
-        if self.is_candidate
-            && let Some(refusal) = self.test.lock().on_candidate_failed(cause)
-        {
-            error!("{refusal}");
-        }
+        self.0.update(|test| test.on_failed(cause));
     }
 }
 
 impl Drop for StartReporter {
     fn drop(&mut self) {
-        if self.is_candidate {
-            self.test.lock().on_candidate_gone();
-        }
+        self.0.update(StartTest::on_candidate_gone);
     }
 }

@@ -1,9 +1,8 @@
 //! Tests whether a reused program still starts after a reload, which means that it answers its start-up mark and
 //! `--init`.
 //!
-//! Any new program can pass the test, including one that was started for a Hit. Only the *candidate* can fail it. An
-//! idle slot starts the candidate after its old programs have exited, so they cannot be holding a lock or a licence
-//! that the candidate needs.
+//! One slot gives up its own programs, so that they cannot be holding a lock or a licence, and then starts the
+//! *candidate*. The other slots keep serving with the old handler, which stays in use if the candidate fails.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +16,23 @@ const IDLE_SLOT_WAIT: Duration = Duration::from_millis(500);
 /// Whether a slot can start the candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// It is serving a Hit or running `--reset`.
+    /// It is serving a Hit.
     Busy,
-    /// It is idle, but an old program has yet to exit.
-    Clearing,
-    /// It is idle, and its old programs have exited.
-    Cleared,
-    /// It has never run a program. Other slots are preferred, because there the candidate replaces a program instead of
-    /// adding one.
-    Unused,
+    /// It is idle, and has a program to give up.
+    Occupied,
+    /// It is idle, and has no program. Other slots are preferred, because there the candidate replaces a program instead
+    /// of adding one.
+    Empty,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     /// Contains the latest report of each slot, by its number.
     SeekingSlot(BTreeMap<u32, Availability>),
-    /// This unused slot may start the candidate.
+    /// This empty slot may take the test.
     Assigned(u32),
+    /// The chosen slot is waiting for its old programs to exit.
+    Clearing,
     Starting,
     Passed,
     Failed(String),
@@ -41,7 +40,7 @@ enum State {
 }
 
 /// One reload's test.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartTest {
     state: State,
     seek_until: Moment,
@@ -56,43 +55,43 @@ impl StartTest {
         }
     }
 
-    /// Whether the candidate has yet to be started.
-    pub const fn needs_slot(&self) -> bool {
-        matches!(self.state, State::SeekingSlot(_) | State::Assigned(_))
-    }
-
-    /// Records a slot's availability. Returns whether this slot must start the candidate now.
+    /// Records a slot's availability. Returns whether this slot must run the test.
     pub fn on_slot(&mut self, slot: u32, availability: Availability) -> bool {
         let is_chosen = match &mut self.state {
             State::SeekingSlot(slots) => {
                 slots.insert(slot, availability);
-                availability == Availability::Cleared
+                availability == Availability::Occupied
             }
             State::Assigned(assigned) if *assigned == slot => {
                 self.state = State::SeekingSlot(BTreeMap::new());
-                availability == Availability::Unused
+                availability != Availability::Busy
             }
             _ => false,
         };
         if is_chosen {
-            self.state = State::Starting;
+            self.state = State::Clearing;
         }
         is_chosen
     }
 
-    /// Falls back to an unused slot, or skips the test, once all `running_slots` have reported and none is about to
-    /// start the candidate.
+    /// Falls back to an empty slot, or skips the test, once all `running_slots` have reported and no busy one is worth
+    /// waiting for.
     pub fn on_tick(&mut self, now: Moment, running_slots: usize) {
         let State::SeekingSlot(slots) = &self.state else { return };
         let first = |wanted| slots.iter().find(|(_, availability)| **availability == wanted);
         let is_worth_waiting = first(Availability::Busy).is_some() && now < self.seek_until;
-        if slots.len() < running_slots || first(Availability::Clearing).is_some() || is_worth_waiting {
+        if slots.len() < running_slots || is_worth_waiting {
             return;
         }
-        self.state = match first(Availability::Unused) {
+        self.state = match first(Availability::Empty) {
             Some((slot, _)) => State::Assigned(*slot),
             None => State::Skipped("no slot was idle"),
         };
+    }
+
+    /// The chosen slot has no old program left, and starts the candidate.
+    pub fn on_cleared(&mut self) {
+        self.state = State::Starting;
     }
 
     /// Skips the test, because a start that lacks resources says nothing about the program.
@@ -100,23 +99,22 @@ impl StartTest {
         self.state = State::Skipped("the host lacks the resources to start it");
     }
 
-    /// Any new program has finished its start-up. Returns whether it is the first.
-    pub fn on_started(&mut self) -> bool {
-        !matches!(std::mem::replace(&mut self.state, State::Passed), State::Passed)
+    /// The candidate has finished its start-up.
+    pub fn on_started(&mut self) {
+        self.state = State::Passed;
     }
 
-    /// The candidate's start-up has failed. Returns the reason for the refusal, unless the test is already over.
-    pub fn on_candidate_failed(&mut self, cause: &str) -> Option<String> {
-        let State::Starting = self.state else { return None };
+    /// The candidate's start-up has failed.
+    pub fn on_failed(&mut self, cause: &str) {
         // The cause comes last, because a long note is truncated.
-        let cause = format!("the old programs are gone, and the new one failed: {cause}");
-        self.state = State::Failed(cause.clone());
-        Some(cause)
+        self.state = State::Failed(format!(
+            "the old handler stays in use, because the new one failed: {cause}"
+        ));
     }
 
     /// The candidate can no longer report anything.
     pub fn on_candidate_gone(&mut self) {
-        if let State::Starting = self.state {
+        if let State::Clearing | State::Starting = self.state {
             self.state = State::Skipped("it was stopped while starting");
         }
     }
@@ -124,8 +122,11 @@ impl StartTest {
     /// The outcome for `zhit reload`, with its cause.
     pub fn outcome(&self) -> (Outcome, String) {
         match &self.state {
-            State::SeekingSlot(_) => (Outcome::Pending, "its old programs are still running".to_owned()),
-            State::Assigned(_) | State::Starting => (Outcome::Pending, "its new program is starting".to_owned()),
+            State::SeekingSlot(_) | State::Assigned(_) => {
+                (Outcome::Pending, "it is waiting for an idle slot".to_owned())
+            }
+            State::Clearing => (Outcome::Pending, "its old program is still running".to_owned()),
+            State::Starting => (Outcome::Pending, "its new program is starting".to_owned()),
             State::Passed | State::Skipped(_) => (Outcome::Done, String::new()),
             State::Failed(cause) => (Outcome::Refused, cause.clone()),
         }
@@ -142,7 +143,7 @@ impl StartTest {
 
 #[cfg(test)]
 mod tests {
-    use super::Availability::{Busy, Cleared, Clearing, Unused};
+    use super::Availability::{Busy, Empty, Occupied};
     use super::*;
 
     const START: Moment = Moment::from_micros(1_000_000);
@@ -159,39 +160,35 @@ mod tests {
 
     fn starting() -> StartTest {
         let mut test = StartTest::new(START);
-        assert!(test.on_slot(1, Cleared));
+        assert!(test.on_slot(1, Occupied));
+        test.on_cleared();
         test
     }
 
     #[test]
     fn only_one_slot_starts_the_candidate() {
         let mut test = starting();
-        assert!(!test.on_slot(2, Cleared) && !test.needs_slot());
+        assert!(!test.on_slot(2, Occupied));
         assert_eq!(test.outcome().0, Outcome::Pending);
     }
 
     #[test]
-    fn an_unused_slot_is_chosen_only_if_no_better_one_will_be_free_soon() {
+    fn an_empty_slot_is_chosen_only_if_no_better_one_will_be_free_soon() {
         let late = START + IDLE_SLOT_WAIT;
-        for (other, now, is_chosen) in [
-            (Unused, START, true),
-            (Busy, START, false),
-            (Busy, late, true),
-            (Clearing, late, false),
-        ] {
-            assert_eq!(after(&[Unused, other], now).on_slot(1, Unused), is_chosen, "{other:?}");
+        for (other, now, is_chosen) in [(Empty, START, true), (Busy, START, false), (Busy, late, true)] {
+            assert_eq!(after(&[Empty, other], now).on_slot(1, Empty), is_chosen, "{other:?}");
         }
         let mut test = StartTest::new(START);
-        test.on_slot(1, Unused);
+        test.on_slot(1, Empty);
         test.on_tick(late, 2);
-        assert!(!test.on_slot(1, Unused), "the second slot has not reported");
+        assert!(!test.on_slot(1, Empty), "the second slot has not reported");
     }
 
     #[test]
     fn the_search_starts_over_if_the_chosen_slot_gets_a_hit() {
-        let mut test = after(&[Unused, Unused], START);
-        assert!(!test.on_slot(2, Unused) && !test.on_slot(1, Busy));
-        assert!(test.on_slot(2, Cleared));
+        let mut test = after(&[Empty, Empty], START);
+        assert!(!test.on_slot(2, Empty) && !test.on_slot(1, Busy));
+        assert!(test.on_slot(2, Occupied));
     }
 
     #[test]
@@ -210,13 +207,13 @@ mod tests {
     }
 
     #[test]
-    fn any_start_overrules_the_failure_of_the_candidate() {
-        let mut test = starting();
-        let cause = test.on_candidate_failed("exit 3").unwrap();
-        test.on_candidate_gone();
-        assert_eq!(test.outcome(), (Outcome::Refused, cause));
-        assert_eq!([test.on_started(), test.on_started()], [true, false]);
-        assert_eq!(test.on_candidate_failed("exit 3"), None);
-        assert_eq!((test.outcome().0, test.note()), (Outcome::Done, None));
+    fn a_verdict_outlasts_the_candidate() {
+        let (mut passed, mut failed) = (starting(), starting());
+        passed.on_started();
+        failed.on_failed("exit 3");
+        for (mut test, outcome) in [(passed, Outcome::Done), (failed, Outcome::Refused)] {
+            test.on_candidate_gone();
+            assert_eq!((test.outcome().0, test.note()), (outcome, None));
+        }
     }
 }

@@ -35,7 +35,7 @@ use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource, Spelling}
 use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::{SpawnOptions, own_program};
 use crate::os::{family, flood, start_dir};
-use crate::sandbox::{Sandbox, SandboxEntry, explain};
+use crate::sandbox::{Role, Sandbox, SandboxEntry, explain};
 use crate::worker::scratch::Scratch;
 use crate::worker::{FixedOptions, ProgramDir};
 
@@ -56,7 +56,7 @@ const SHELL: &str = "/bin/sh";
 /// A process with its pipes.
 pub struct HandlerProcess {
     pub(super) name: String,
-    leader: GroupLeader,
+    pub(super) leader: GroupLeader,
     guard: Option<Arc<MemoryGuard>>,
     pub(super) stdin: InputPipe,
     /// Standard output and standard error. The order in which they are read alternates between turns, so that neither
@@ -114,11 +114,12 @@ impl HandlerProcess {
         now: Moment,
     ) -> Result<Self, String> {
         let mut command = command_of(handler)?;
+        let sandbox_dir = context.sandbox.map(|_| dir.for_sandbox(handler)).unwrap_or_default();
         let dir = dir.path();
         if let Some(dir) = &dir {
             command.current_dir(dir);
         }
-        let started = Self::prepare_and_spawn(&mut command, handler, context, now);
+        let started = Self::prepare_and_spawn(&mut command, handler, &sandbox_dir, context, now);
         let report = |event| {
             if let Some(health) = context.health {
                 health.on(now, event);
@@ -149,7 +150,7 @@ impl HandlerProcess {
         let program = program_of(handler)?;
         let mut command = Command::new(own_program());
         command.arg("--version");
-        match Self::prepare_and_spawn(&mut command, handler, context, now) {
+        match Self::prepare_and_spawn(&mut command, handler, start_dir(), context, now) {
             Ok(mut process) => {
                 process.leader.exclude_from_peak();
                 None
@@ -161,14 +162,21 @@ impl HandlerProcess {
         }
     }
 
+    /// A sandbox resolves relative paths against `sandbox_dir`.
     fn prepare_and_spawn(
         command: &mut Command,
         handler: &Handler,
+        sandbox_dir: &Path,
         context: &RequestContext<'_>,
         now: Moment,
     ) -> Result<Self, StartError> {
         let dir = context.scratch.make().map_err(StartError::Preparation)?;
-        let sandbox_entry = context.sandbox.map(|sandbox| sandbox.enclose(command, Some(dir)));
+        let role = Role::Program {
+            dir: sandbox_dir,
+            scratch: dir,
+            outlives_request: matches!(handler, Handler::Coprocess { .. }),
+        };
+        let sandbox_entry = context.sandbox.map(|sandbox| sandbox.enclose(command, role));
         let sandbox_entry = sandbox_entry.transpose().map_err(StartError::Preparation)?;
         command.env("ZHIT_DIR", dir);
         set_environment(command, context);
@@ -626,9 +634,8 @@ impl RunningHandler for HandlerProcess {
 /// such problems themselves.
 pub fn cannot_start_handler(options: &FixedOptions, handler: &Handler, dir: &ProgramDir) -> Option<String> {
     let (program, host) = (program_of(handler)?, &options.place.host);
-    // A sandbox resolves the directory by the name that the user gave, which may point to a newer release by now.
     let is_in_start_dir = options.settings.sandbox().is_some() && program.as_encoded_bytes().contains(&b'/');
-    let path = is_in_start_dir.then(|| std::path::absolute(start_dir().join(program)));
+    let path = is_in_start_dir.then(|| std::path::absolute(dir.for_sandbox(handler).join(program)));
     let path = path.and_then(Result::ok);
     let program = path.as_ref().map_or(program, |path| path.as_os_str());
     check_file(&dir.path().unwrap_or_default(), program, host)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::health::{Availability, Health};
+use zhit_core::health::{Availability, StartTest};
 use zhit_core::protocol::message::Readiness;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId};
@@ -15,8 +15,9 @@ use crate::layout::Handler;
 use crate::net::Poll;
 use crate::os::clock;
 use crate::worker::generation::Generation;
-use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
+use crate::worker::handler::{self, Coprocess, Reason, RequestContext, RunningHandler};
 use crate::worker::shared::{ShutdownOrder, WorkerShared};
+use crate::worker::start_test::{Candidate, StartReporter};
 
 /// The result of asking for a handler.
 pub(super) enum Provided {
@@ -24,8 +25,19 @@ pub(super) enum Provided {
     Single(Box<dyn RunningHandler>),
     /// A handler for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// The reused program is still running `--reset`, or a start that may be stuck. Ask again once it has finished.
+    /// The reused program is still running `--reset` or a start that may be stuck, or it is being replaced. Ask again
+    /// once that has finished.
     Later,
+}
+
+/// A slot's part in replacing a reused program. The old one may hold a lock, so the two never run together.
+enum Replacement {
+    /// The slot was chosen for a reload's test, and waits for its old programs to exit.
+    Clearing(Candidate, StartReporter),
+    /// The slot waits for the verdict on the candidate that it has started.
+    Testing(Candidate),
+    /// The slot waits for a program to exit that was refused or has lost a file.
+    Exiting,
 }
 
 /// Starts handlers, and owns the programs that have no Hit.
@@ -34,6 +46,7 @@ pub(super) struct HandlerFactory {
     slot: SlotId,
     reused: ReusedProgram,
     warm: WarmPrograms,
+    replacement: Option<Replacement>,
 }
 
 impl HandlerFactory {
@@ -43,6 +56,7 @@ impl HandlerFactory {
             slot,
             reused: ReusedProgram::new(Arc::clone(worker), slot),
             warm: WarmPrograms::new(Arc::clone(worker), slot),
+            replacement: None,
         }
     }
 
@@ -77,7 +91,10 @@ impl HandlerFactory {
         timeout_at: Option<Moment>,
     ) -> Result<Provided, String> {
         self.reused.turn(now);
-        if self.makes_wait(timeout_at) {
+        if self.replacement.is_none() && self.reused.retire_if_file_is_lost(now) {
+            self.replacement = Some(Replacement::Exiting);
+        }
+        if options.handler.reuse().is_some() && self.makes_wait(timeout_at) {
             return Ok(Provided::Later);
         }
         let spare = self.reused.take(options).or_else(|| self.warm.take(now, options));
@@ -110,7 +127,7 @@ impl HandlerFactory {
     pub(super) fn readiness(&self) -> Readiness {
         if self.reused.is_resetting() {
             Readiness::Resetting
-        } else if self.reused.is_starting() {
+        } else if self.reused.is_starting() || self.is_replacing() {
             Readiness::Starting
         } else if self.reused.has_program() || self.warm.has_reusable_program() {
             Readiness::Ready
@@ -121,7 +138,27 @@ impl HandlerFactory {
 
     /// Whether a request with this deadline would get [`Provided::Later`].
     pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
-        self.reused.makes_wait(timeout_at)
+        self.is_replacing() || self.reused.makes_wait(timeout_at)
+    }
+
+    /// Whether the slot is between two reused programs.
+    pub(super) fn is_replacing(&self) -> bool {
+        match self.replacement {
+            None => false,
+            Some(Replacement::Exiting) => self.has_exiting_programs(),
+            // The control thread may have ended the test since the last turn.
+            Some(_) => self.worker.candidate().is_some() || self.has_exiting_programs(),
+        }
+    }
+
+    /// The options for a Hit that has no program yet, if it was leased while this slot tested them.
+    pub(super) fn tested_options(&self, leased: &Arc<Generation>) -> Option<Arc<Generation>> {
+        let is_newer = |own: &&Arc<Generation>| !Arc::ptr_eq(own, leased) && self.worker.is_current(own);
+        leased
+            .handler
+            .reuse()
+            .and(self.reused.options().filter(is_newer))
+            .cloned()
     }
 
     /// Whether programs that have served Hits are still exiting.
@@ -137,39 +174,63 @@ impl HandlerFactory {
 
     /// Takes part in the test that follows a reload, and starts its candidate if this slot is chosen.
     pub(super) fn test_start(&mut self, has_hit: bool) {
-        let options = self.worker.reloadable();
-        let Some(test) = options.unclaimed_test() else { return };
-        self.warm.clear();
-        let Some(reporter) = test.on_slot(self.slot.number, self.availability(has_hit)) else {
+        let candidate = self.worker.candidate();
+        if candidate.is_none() && self.replacement.is_none() {
             return;
+        }
+        let now = clock::now();
+        // A Hit that waits for a replacement has no program yet, so it can wait for another test too.
+        let availability = self.availability(has_hit && !self.is_replacing());
+        if let Some(candidate) = &candidate
+            && let Some(reporter) = candidate.test.on_slot(self.slot.number, availability)
+        {
+            self.warm.clear();
+            self.reused.retire(now, &Reason::Reloaded);
+            self.replacement = Some(Replacement::Clearing(candidate.clone(), reporter));
+        }
+        let is_wanted = |own: &Candidate| candidate.as_ref().is_some_and(|one| Arc::ptr_eq(&one.test, &own.test));
+        self.replacement = match self.replacement.take() {
+            Some(Replacement::Clearing(own, reporter)) if is_wanted(&own) && !self.has_exiting_programs() => {
+                self.start_candidate(now, &own, reporter);
+                Some(Replacement::Testing(own))
+            }
+            Some(Replacement::Clearing(own, reporter)) if is_wanted(&own) => Some(Replacement::Clearing(own, reporter)),
+            Some(Replacement::Testing(own)) if is_wanted(&own) => Some(Replacement::Testing(own)),
+            Some(_) if self.has_exiting_programs() => Some(Replacement::Exiting),
+            _ => None,
         };
-        match self.warm.start(clock::now(), &options) {
+        if has_hit && self.is_replacing() {
+            self.reused.limit_start(now);
+        }
+    }
+
+    fn start_candidate(&mut self, now: Moment, candidate: &Candidate, reporter: StartReporter) {
+        let Candidate { generation, test } = candidate;
+        test.update(StartTest::on_cleared);
+        match self.warm.start(now, generation) {
             Ok(mut program) => {
                 program.start_reporter = Some(reporter);
-                self.reused.keep_new(clock::now(), program, &options);
+                self.reused.keep_new(now, program, generation);
             }
-            Err(_) if self.worker.health.read(Health::needs_resource_check) => test.lock().on_shortage(),
+            Err(_) if self.worker.find_shortage(generation).is_some() => test.update(StartTest::on_shortage),
             Err(cause) => reporter.fail(&cause),
         }
     }
 
     fn availability(&self, has_hit: bool) -> Availability {
-        if has_hit || self.worker.has_order(ShutdownOrder::Drain) || self.reused.programs().any(Coprocess::is_resetting)
-        {
+        if has_hit || self.worker.has_order(ShutdownOrder::Drain) {
             Availability::Busy
-        } else if self.reused.programs().next().is_some() {
-            Availability::Clearing
-        } else if self.warm.has_started_any() {
-            Availability::Cleared
+        } else if self.reused.programs().next().is_some() || !self.warm.is_empty() {
+            Availability::Occupied
         } else {
-            Availability::Unused
+            Availability::Empty
         }
     }
 
     /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts
     /// as a warm one.
     pub(super) fn keep_warm(&mut self, expects_return: bool) {
-        let reused = usize::from(expects_return || self.reused.has_program());
+        let reused = usize::from(expects_return || self.reused.has_program() || self.is_replacing());
         self.warm.replenish(reused);
     }
 

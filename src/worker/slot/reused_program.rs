@@ -60,6 +60,39 @@ impl ReusedProgram {
         Some(program)
     }
 
+    /// Lets the program exit, because its sandbox denies it a file that was replaced. Returns whether that is the case.
+    pub(super) fn retire_if_file_is_lost(&mut self, now: Moment) -> bool {
+        let is_lost = self
+            .current
+            .as_ref()
+            .is_some_and(|(program, _)| program.has_lost_file());
+        if is_lost {
+            self.retire(now, &Reason::LostFile);
+        }
+        is_lost
+    }
+
+    /// Lets the program exit, if there is one.
+    pub(super) fn retire(&mut self, now: Moment, reason: &Reason) {
+        if let Some((program, _)) = self.current.take() {
+            self.log(&program, reason);
+            self.exiting.push(program);
+            self.turn(now);
+        }
+    }
+
+    /// The options with which the program was started.
+    pub(super) fn options(&self) -> Option<&Arc<Generation>> {
+        self.current.as_ref().map(|(_, options)| options)
+    }
+
+    /// See [`Coprocess::limit_start`].
+    pub(super) fn limit_start(&mut self, now: Moment) {
+        if let Some((program, _)) = self.current.as_mut().filter(|(program, _)| program.is_starting()) {
+            program.limit_start(now);
+        }
+    }
+
     /// Reads and discards the programs' output, and retires the reused program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.current.take() {
@@ -68,7 +101,7 @@ impl ReusedProgram {
                 None => self.current = Some((program, options)),
                 Some(reason) => {
                     if let Some(cause) = program.start_failure()
-                        && !slot_facts.is_outdated
+                        && self.worker.is_current(&options)
                     {
                         self.worker.health.on(now, Event::StartFailed(cause.to_owned()));
                     }
@@ -125,7 +158,7 @@ impl ReusedProgram {
         SlotFacts {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.
-            is_outdated: !self.worker.is_current(options),
+            is_outdated: self.worker.is_outdated(options),
             is_crowded: self.exiting.len() >= EXITING_PROGRAMS_MAX,
         }
     }

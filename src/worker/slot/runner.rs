@@ -278,6 +278,9 @@ impl HandlerRunner {
 
     /// Gives a started request to the Hit's handler, unless it must wait for one.
     fn begin(&mut self, hit: &mut Hit, seq: u64, timeout: Option<Duration>) {
+        if let Some(tested) = self.factory.tested_options(&self.options) {
+            self.options = tested;
+        }
         let worker = &self.worker;
         let options = &self.options;
         let slot = self.slot;
@@ -316,15 +319,19 @@ impl HandlerRunner {
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
-    /// Begins a request that is waiting for the reused program once it may, or fails it at its deadline. Only a reset
-    /// can outlast that.
+    /// Begins a request that is waiting for the reused program once it may, or fails it at its deadline.
     fn await_program(&mut self, hit: &mut Hit) {
         let HitHandler::AwaitingProgram(request) = self.handler else {
             return;
         };
         if request.timeout_at.is_some_and(|at| at <= clock::now()) {
             let limit = format_duration(request.timeout.unwrap_or_default());
-            let note = format!("the deadline of {limit} passed while the program was still running --reset");
+            let activity = if self.factory.is_replacing() {
+                "being replaced"
+            } else {
+                "still running --reset"
+            };
+            let note = format!("the deadline of {limit} passed while the program was {activity}");
             self.fail_waiting_request(Status::Deadline, note);
         } else if !self.factory.makes_wait(request.timeout_at) {
             self.begin(hit, request.seq, request.timeout);

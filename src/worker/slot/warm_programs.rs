@@ -14,7 +14,6 @@ use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RequestContext};
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{ShutdownOrder, WorkerShared};
-use crate::worker::start_test::SharedStartTest;
 
 /// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -56,7 +55,7 @@ impl WarmPrograms {
         self.check_at = Some(now + REPLACE_AFTER);
         self.drop_outdated(options);
         while let Some(mut program) = self.programs.pop_front() {
-            if program.is_usable(now) {
+            if program.is_usable(now) && !program.has_lost_file() {
                 return Some(program);
             }
         }
@@ -64,7 +63,7 @@ impl WarmPrograms {
     }
 
     /// Starts a program that belongs to no Hit. It has its own scratch directory, and its own entry in the state file.
-    pub(super) fn start(&mut self, now: Moment, options: &Generation) -> Result<Coprocess, String> {
+    pub(super) fn start(&mut self, now: Moment, options: &Arc<Generation>) -> Result<Coprocess, String> {
         let worker = &self.worker;
         let slot = self.slot;
         let Some(group_record) = worker.presence.file().slot(slot.number).group_ahead() else {
@@ -74,17 +73,16 @@ impl WarmPrograms {
         let scratch = Arc::new(Scratch::new(worker.presence.scratch(), slot, "ahead-", &self.started));
         let context = RequestContext {
             kill_memory: options.kill_memory,
-            health: Some(&worker.health),
+            // A program that a reload is testing says nothing about the one that serves.
+            health: worker.is_current(options).then_some(&worker.health),
             group_record: Some(group_record),
             ..worker.request_context(slot, &scratch, options.grace)
         };
-        let mut program = Coprocess::start(&options.handler, &options.dir, &context, now)?;
-        program.start_reporter = options.start_test.as_ref().map(SharedStartTest::reporter);
-        Ok(program)
+        Coprocess::start(&options.handler, &options.dir, &context, now)
     }
 
-    pub(super) const fn has_started_any(&self) -> bool {
-        self.started > 0
+    pub(super) fn is_empty(&self) -> bool {
+        self.programs.is_empty()
     }
 
     /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new
@@ -128,7 +126,7 @@ impl WarmPrograms {
         let options = self.worker.reloadable();
         let warm = match options.handler {
             // A warm program could take the lock or licence that the tested one needs.
-            _ if options.unclaimed_test().is_some() => return self.clear(),
+            _ if self.worker.candidate().is_some() => return self.check_at = None,
             Handler::Coprocess { warm: warm @ 1.., .. } if !self.worker.has_order(ShutdownOrder::Drain) => {
                 warm as usize
             }

@@ -143,7 +143,8 @@ fn relative_paths_follow_the_link_once_the_first_release_is_deleted() {
 fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     let host = serving(1, "-- ./sh");
     fs::rename(host.room().join("one"), host.room().join("old")).unwrap();
-    assert_reload(&host, &[], 0, "done: programs stay in the old directory: cannot open");
+    assert_reload(&host, &[], 3, "refused: cannot enter");
+    host.zhit(&["ping"]).run().code(3);
     assert_eq!(run(&host, "cat version"), "one");
     fs::create_dir(host.room().join("one")).unwrap();
     fs::write(host.room().join("one/version"), "fresh").unwrap();
@@ -192,11 +193,14 @@ fn a_reused_program_that_cannot_start_is_refused() {
     ] {
         let host = serving(2, arguments);
         deploy(&host, "two", "false");
-        assert_reload(&host, &[], 3, "refused: the old programs are gone");
+        assert_reload(&host, &[], 3, "refused: the old handler stays in use");
+        assert_eq!(run(&host, "cat version; echo"), "one");
         assert_reload(&host, &["--layout-only"], 0, "done\n");
+        host.zhit(&["ping"]).run().code(3);
         deploy(&host, "three", "price=3");
         assert_reload(&host, &[], 0, "done\n");
         assert_eq!(run(&host, "cat version; echo"), "three");
+        host.zhit(&["ping"]).run().code(0);
         host.stop();
     }
 }
@@ -213,6 +217,42 @@ fn the_tested_program_starts_after_the_old_one_has_exited_and_serves_the_next_hi
     host.make_file("go");
     let tested = host.wait_for_file("tested");
     assert_eq!(run(&host, "echo $$"), tested.trim_end());
+    host.stop();
+}
+
+#[test]
+fn a_hit_in_the_testing_slot_waits_for_the_verdict_and_gets_the_release_that_serves() {
+    let locking = "mkdir $ROOM/lock || exit; sh; rmdir $ROOM/lock";
+    for (init, code, version) in [("true", 0, "two"), ("exit", 3, "one")] {
+        let host = serving(1, &format!("{REUSED} -- sh -c '{locking}'"));
+        run(&host, "true");
+        host.wait_for_slots(1);
+        deploy(&host, "two", &format!("{UNTIL_GO}; {init}"));
+        let reloading = host.zhit(&["reload", "--wait", LONG]).start();
+        host.wait_for_file("began");
+        let waiting = host.patient_client(&["cat version; echo"]).start();
+        host.wait_for("the Hit", |pong| pong.workers[0].busy == 1);
+        host.make_file("go");
+        assert_eq!(waiting.wait().code(0).text().trim(), version);
+        reloading.wait().code(code);
+        host.stop();
+    }
+}
+
+#[test(wide("CPU time"))]
+fn a_refused_reload_costs_only_one_slot_its_program() {
+    let host = serving(2, &format!("{REUSED} -- sh"));
+    let first = host.patient_client(&[UNTIL_GO, "echo $$"]).start();
+    host.wait_for_file("began");
+    let second = run(&host, "echo $$");
+    host.make_file("go");
+    let first = first.wait().code(0).text();
+    host.wait_for_slots(2);
+    // Both releases share this file, so the old one cannot start again either.
+    fs::write(host.room().join("one/library"), "false").unwrap();
+    assert_reload(&host, &[], 3, "refused");
+    let survivor = run(&host, "echo $$");
+    assert!([first.trim(), &second].contains(&&*survivor));
     host.stop();
 }
 
@@ -295,9 +335,10 @@ fn a_refused_init_stops_the_rollout_every_time() {
             beta,
             &["--all", "--layout-only"],
             3,
-            "refused: the old programs are gone",
+            "refused: the old handler stays in use",
         );
     }
+    assert_eq!(ask(beta, &["--on", "alpha"]), "alpha");
     assert_eq!(ask(beta, &["--on", "beta"]), "beta");
     site.0.stop();
 }

@@ -36,6 +36,8 @@ pub enum Reason {
     Idle,
     /// The worker has reloaded since it started the program.
     Reloaded,
+    /// Its sandbox denies it a file that was replaced.
+    LostFile,
     /// The worker is shutting down.
     WorkerExits,
     /// The slot is already watching the maximum number of programs that have no Hit.
@@ -69,6 +71,7 @@ impl fmt::Display for Reason {
             Self::MaxMemory(bytes) => write!(f, "it uses {}, more than --max-memory", size(*bytes)),
             Self::Idle => f.write_str("no Hit arrived within --shrink-after"),
             Self::Reloaded => f.write_str("the worker has reloaded"),
+            Self::LostFile => f.write_str("a file that its sandbox allows was replaced"),
             Self::WorkerExits => f.write_str("the worker is shutting down"),
             Self::Crowded => f.write_str("too many of its predecessors are still exiting"),
         }

@@ -11,7 +11,6 @@ use zhit_core::protocol::{Moment, Status};
 
 use super::hidden::{Failure, Purpose};
 use super::{Coprocess, History, Phase};
-use crate::worker::start_test::StartReporter;
 
 /// How long a reused program may keep starting once no request is waiting for it. A JVM or a large model needs a minute
 /// on a busy host.
@@ -58,15 +57,15 @@ impl Coprocess {
         self.phase = Phase::Reusable;
         if !self.is_starting() {
             self.on_started(now);
-        } else if self.was_spared || !self.is_candidate() {
-            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
+        } else if self.start_reporter.is_none() {
+            self.limit_start(now);
         }
     }
 
-    /// Whether a reload is testing this program's start-up. That has no limit, because `zhit reload --wait` decides how
-    /// long to wait for it.
-    fn is_candidate(&self) -> bool {
-        self.start_reporter.as_ref().is_some_and(StartReporter::is_candidate)
+    /// Begins the limit for the start-up. The one that a reload tests has none until a Hit waits for it, because
+    /// `zhit reload --wait` decides how long to wait.
+    pub fn limit_start(&mut self, now: Moment) {
+        self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
     }
 
     /// Fails a start-up that has taken too long while the program was kept.

@@ -22,6 +22,12 @@ impl Coprocess {
         self.process.is_running() && matches!(self.phase, Phase::Idle)
     }
 
+    /// Whether its sandbox denies it a data file that has been replaced since it started.
+    pub fn has_lost_file(&self) -> bool {
+        let granted = self.process.leader.home().and_then(|home| home.granted());
+        granted.is_some_and(|granted| granted.lost_file().is_some())
+    }
+
     /// Whether the program is still running `--init`.
     pub fn is_initializing(&self) -> bool {
         self.hidden.has(Purpose::Init)

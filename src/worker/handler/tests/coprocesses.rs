@@ -175,18 +175,20 @@ fn a_start_without_a_request_has_a_time_limit() {
 }
 
 #[test]
-fn the_start_that_a_reload_tests_may_take_longer() {
+fn the_start_that_a_reload_tests_has_no_limit_until_a_hit_waits() {
     use zhit_core::health::Availability;
 
     use crate::worker::start_test::SharedStartTest;
 
     let marks = Marks::new(Some("echo {mark}".into()), None).unwrap().unwrap();
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
-    let test = SharedStartTest::new(now());
-    hit.process.start_reporter = test.on_slot(1, Availability::Cleared);
+    let test = SharedStartTest::new(now(), crate::os::Waker::new().unwrap());
+    hit.process.start_reporter = test.on_slot(1, Availability::Occupied);
     hit.process.keep_unused(now());
     let later = now() + Duration::from_secs(600);
     assert_eq!(hit.process.check_reusable(later, SlotFacts::default()), None);
+    hit.process.limit_start(later);
+    assert_eq!(hit.process.next_deadline(), Some(later + Duration::from_secs(120)));
 }
 
 #[test]
