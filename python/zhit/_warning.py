@@ -9,12 +9,9 @@ import contextlib
 import os
 import re
 import sys
-from typing import NamedTuple
 
 VARIABLE = "ZHIT_WARNINGS"
 REMEMBERED = 10_000  # How many texts `warn_once` remembers. Beyond that, a warning may be printed again.
-
-_IGNORE = re.compile(r"ignore:([a-z0-9-]+)")
 
 pending: dict[str, str] = {}  # The errors that `raise_pending` has not raised yet, as texts by warning name.
 _failed: set[str] = set()  # The names of all warnings that counted as errors in this process.
@@ -26,24 +23,20 @@ class Process:
     is_server = False  # A server's errors go to the caller instead of its exit code, where they would look like a crash.
 
 
-class Rules(NamedTuple):
+class Rules:
     """The parsed value of ZHIT_WARNINGS."""
 
-    is_strict: bool
-    ignored: frozenset[str]
-    invalid: list[str]
-
-    @classmethod
-    def parse(cls, value: str) -> Rules:
-        is_strict, ignored, invalid = False, set(), []
-        for rule in map(str.strip, value.split(",")):
+    def __init__(self, value: str) -> None:
+        self.is_strict = False
+        self.ignored: frozenset[str] = frozenset()
+        self.invalid: list[str] = []
+        for rule in filter(None, map(str.strip, value.split(","))):
             if rule == "error":
-                is_strict = True
-            elif match := _IGNORE.fullmatch(rule):
-                ignored.add(match[1])
-            elif rule:
-                invalid.append(rule)
-        return cls(is_strict, frozenset(ignored), invalid)
+                self.is_strict = True
+            elif match := re.fullmatch(r"ignore:([a-z0-9-]+)", rule):
+                self.ignored |= {match[1]}
+            else:
+                self.invalid.append(rule)
 
     def is_error(self, name: str) -> bool:
         return self.is_strict and name not in self.ignored
@@ -51,7 +44,7 @@ class Rules(NamedTuple):
 
 def rules() -> Rules:
     """Reads the variable on every call, because a test may change it."""
-    return Rules.parse(os.environ.get(VARIABLE, ""))
+    return Rules(os.environ.get(VARIABLE, ""))
 
 
 def check_variable() -> None:

@@ -236,3 +236,10 @@ def test_a_broken_stderr_fails_no_warning():
 )
 def test_a_line_whose_effect_arrives_gets_no_blame(source, is_blamed):
     equal(statements.effects(ast.parse(source)), {2} if is_blamed else set())
+
+
+def test_a_guard_is_found_in_every_kind_of_block():
+    blocks = ["if a:", "if a: pass\nelse:", "while a:", "with a:", "def a():", "class A:", "try: pass\nexcept A:", "try: pass\nfinally:"]
+    for block in blocks + ["match a:\n case 1:"] * (sys.version_info >= (3, 10)):
+        source = f"{block}\n  if __name__ == '__main__':\n    work()"
+        equal((block, statements.guarded_lines(ast.parse(source))), (block, {source.count("\n") + 1}))

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from pools import status
 from support import PATIENCE, Site, equal, eventually
-from zhit._keeper.life import INTERRUPT_SECONDS
+from zhit._keeper.times import INTERRUPT_SECONDS
 
 SAVER = Path(__file__).parent / "programs/test_ctrl_c/saver.py"
 STANDARD, OURS = "concurrent.futures:ProcessPoolExecutor", "zhit:ProcessPoolExecutor"

@@ -1,5 +1,6 @@
 """The page, the keeper and the server import only what a pool uses. Whatever they import later still works."""
 
+import hashlib
 import json
 import os
 import shutil
@@ -10,6 +11,8 @@ from pathlib import Path
 import pytest
 from pools import User
 from support import ROOT, equal, eventually
+from zhit._load import fingerprints
+from zhit._wire import keys
 
 PROGRAMS = Path(__file__).parent / "programs/test_late_imports"
 SLOW = {"ssl", "inspect", "dataclasses", "tempfile", "shutil", "random", "hmac", "zhit._keeper.protocol"}
@@ -97,6 +100,7 @@ def test_an_executor_and_its_server_import_nothing_slow(site):
     bare = imported_by_python(site)
     server, page = (set(names) - bare for names in json.loads(run(site, source)))
     equal(page & {*SLOW - {"shutil"}, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._caller.logs"}, set())
+    equal(page & {"hashlib", "zhit._keeper.life"}, set())
     equal(server & {*SLOW, "ast", "hashlib", "zhit._caller", "zhit._launch", "zhit._load.script"}, set())
 
 
@@ -318,3 +322,12 @@ def test_an_edit_of_a_module_from_the_last_batch_is_noticed(site):
     new = User(site, "'package.part:Part'", log="later", env=env)()
     assert isinstance(new, int) and new != old
     eventually("the log names the file", lambda: "part.py has changed" in site.log("later"))
+
+
+def test_a_fingerprint_does_not_depend_on_which_sha256_computes_it():
+    for size in 0, fingerprints.LONG_BYTES - 1, fingerprints.LONG_BYTES:
+        equal(fingerprints.sha256(bytearray(size)), hashlib.sha256(bytes(size)).hexdigest())
+
+
+def test_the_keys_of_messages_cost_no_classes():
+    equal({name for name, value in vars(keys).items() if type(value).__name__ == "_TypedDictMeta"}, set())

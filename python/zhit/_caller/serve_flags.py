@@ -90,9 +90,9 @@ def flags(
     if slots is not None and slots > processes and max_hits == 1:
         raise ValueError(f"cannot use slots={slots} with max_hits=1: Hits would share a process; write processes={slots} instead")
     for name, duration in times.items():
-        if (duration := limit(duration)) is not None:
-            seconds(name, duration)
-            text = duration if isinstance(duration, str) else f"{_milliseconds(name, duration)}ms"
+        if duration is not None:
+            is_endless = seconds(name, duration) == math.inf
+            text = duration if isinstance(duration, str) else NO_LIMIT if is_endless else f"{_milliseconds(name, duration)}ms"
             found.append(f"--{name.replace('_', '-')}={text}")
     return found + size_flags("max_memory", max_memory)
 

@@ -8,17 +8,15 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-from typing import NamedTuple
 
 FOLDER = "failed-starts"  # Inside the host's runtime directory.
 NOTES = 16  # The maximum number of pools that one process reports.
 REASON_CHARS = 500
 
 
-class _Note(NamedTuple):
-    name: str  # The class's name.
-    path: str
-    file: int
+class _Note:
+    def __init__(self, name: str, path: str, file: int) -> None:
+        self.name, self.path, self.file = name, path, file  # `name` is the class's name.
 
 
 _notes: dict[str, _Note] = {}  # Keyed by family.

@@ -21,15 +21,12 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
+from zhit._keeper.times import CUT_SECONDS, END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, START_SECONDS
+
 FIRST_USER_SECONDS = 10  # How long the keeper waits for the process that started it to connect.
 ABANDONED_SECONDS = 15  # How long a start continues without a user, so that a web server has time to replace its process.
-START_SECONDS = 600  # The startup timeout, unless the first user is willing to wait longer. Also the default for `start_wait`.
 PAUSE_SECONDS = 1  # The pause between a failed start and the next attempt.
 ATTEMPTS = 3  # The start fails once a server has died this many times without raising an exception.
-END_SECONDS = 10  # How long open Hits may take to finish after the last user leaves.
-GRACE_SECONDS = 10  # The default for `grace`, the time allowed for `teardown`.
-INTERRUPT_SECONDS = 2  # The total time allowed for calls and `teardown` after Ctrl-C.
-CUT_SECONDS = 2  # How long `zhit serve` gets to kill the servers once their time is up.
 
 
 class State(Enum):

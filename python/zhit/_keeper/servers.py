@@ -6,12 +6,14 @@ import contextlib
 import os
 import socket
 import struct
-from typing import TYPE_CHECKING, Any, cast
 
 from zhit._keeper.failed_starts import REASON_CHARS
 from zhit._keeper.peers import REPORT_BYTES, SEND_SECONDS, Peer, pid_of
 
+TYPE_CHECKING = False  # The keeper doesn't import `typing`.
 if TYPE_CHECKING:
+    from typing import Any
+
     from zhit._keeper.protocol import FromServer, Plan, ToServer
 
 _CREDENTIALS = struct.Struct("3i")
@@ -27,7 +29,8 @@ class Server(Peer["FromServer", "ToServer"]):
         self.has_own_sigint = False
 
     def greet(self, plan: Plan, key: str, arguments: int | None, stdout: int | None) -> None:
-        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True, "follows_sigint": True}), arguments, stdout)
+        greeting: Any = {**plan, "key": key, "follows_teardown": True, "follows_sigint": True}
+        self.send(greeting, arguments, stdout)
 
     def send_signal(self, number: int) -> None:
         """Signals the server and, as a terminal would, its subprocesses."""

@@ -7,15 +7,31 @@ servers."""
 from __future__ import annotations
 
 import copyreg
-import hashlib
 import os
+import sys
 import types
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from zhit.client import _importing
+
+try:  # Like `random`, prefer Python's own implementation, because hashlib is slow to load OpenSSL.
+    _own_sha256 = __import__("_sha2" if sys.version_info >= (3, 12) else "_sha256").sha256
+except ImportError:  # Some distributions build Python without it.
+    from hashlib import sha256 as _own_sha256
+
 DEPTH = 100_000  # Anything nested deeper gets a random fingerprint, which makes the pool private to one process.
 ROUNDS = 8  # How many references deep to look when ordering the members of a set inside a cycle. One attribute access takes three.
 SHORT_TEXT, SHORT_ROW = 100, 16  # Up to these lengths, hashing a repeated value again is cheaper than remembering every value.
+LONG_BYTES = 64 << 10  # From this length, OpenSSL's speed is worth its import.
+
+
+def sha256(data: bytes | bytearray) -> str:
+    if len(data) < LONG_BYTES:
+        return str(_own_sha256(data).hexdigest())
+    with _importing:
+        import hashlib
+    return hashlib.sha256(data).hexdigest()
 
 
 def of(value: Any) -> str:
@@ -120,7 +136,7 @@ def _text_of_row(value: Any, levels: int) -> str | None:
             words += " " + text
     else:
         return None
-    return hashlib.sha256(words.encode()).hexdigest()
+    return sha256(words.encode())
 
 
 def _words_of(value: Any) -> list[str] | None:
@@ -129,7 +145,7 @@ def _words_of(value: Any) -> list[str] | None:
     if value is None or kind in (bool, float, complex, str):
         return [ascii(value)]
     if kind in (int, bytes, bytearray):
-        return [hex(value) if kind is int else hashlib.sha256(value).hexdigest()]
+        return [hex(value) if kind is int else sha256(value)]
     if isinstance(value, (type, types.FunctionType, types.BuiltinFunctionType)):
         return [str(value.__module__).replace("__mp_main__", "__main__"), value.__qualname__]
     return None
@@ -144,4 +160,4 @@ def _parts_of(value: Any) -> Iterable[Any]:
 
 
 def _hash(words: Iterable[str]) -> str:
-    return hashlib.sha256(" ".join(words).encode()).hexdigest()
+    return sha256(" ".join(words).encode())

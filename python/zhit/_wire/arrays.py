@@ -14,7 +14,7 @@ from typing import Any
 ITEM_BYTES = (1 << 31) - 1  # numpy stores the item size in a C int. Up to numpy 2.1, a larger size silently overflows.
 NAMED_BYTES = 32  # The largest item size of a dtype whose name includes no size, such as "longdouble".
 
-_find_parts = re.compile(r"([^a-zA-Z?]*)([a-zA-Z?]*)(\d*)(?:\[\w*\])?").findall  # Splits dtypes like "<U8", "<M8[ns]" or "(2,3)f4,i8".
+_DTYPE_PART = r"([^a-zA-Z?]*)([a-zA-Z?]*)(\d*)(?:\[\w*\])?"  # Splits dtypes like "<U8", "<M8[ns]" or "(2,3)f4,i8".
 
 
 def _dtype_of(typecode: str) -> str:
@@ -91,7 +91,7 @@ def _item_bytes(description: Any) -> int:
     if isinstance(description, str):
         if "-" in description:
             raise ValueError("its dtype is invalid")
-        size = sum(_part_bytes(*part) for part in _find_parts(description) if any(part))
+        size = sum(_part_bytes(*part) for part in re.findall(_DTYPE_PART, description) if any(part))
     elif isinstance(description, tuple):
         kind, shape = description
         lengths = [shape] if isinstance(shape, int) else shape
