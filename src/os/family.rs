@@ -400,7 +400,8 @@ impl Family {
         });
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let (worker, started) = *WORKER;
-        let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        // All marks have the same length, so that the copy of a bare template can overwrite the one that /proc shows.
+        let mark = format!("{worker}-{started}-{:012}", COUNT.fetch_add(1, Ordering::Relaxed));
         // This worker may itself be marked to outlive the handler that started it. Its own handlers must not inherit
         // that mark.
         command.env(OWNER, &mark).env_remove(KEEP);

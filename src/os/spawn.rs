@@ -55,6 +55,18 @@ pub const KEEPER_VARIABLE: &str = "ZHIT_KEEPER_FD";
 /// The environment variable that names the descriptor on which a template receives commands.
 pub const TEMPLATE_VARIABLE: &str = "ZHIT_TEMPLATE";
 
+/// Like [`TEMPLATE_VARIABLE`], for a server that may choose to become a bare template. A Python pool's keeper asks for
+/// this by giving the variable any value in the worker's environment, which an older worker ignores.
+pub const BARE_TEMPLATE_VARIABLE: &str = "ZHIT_BARE_TEMPLATE";
+
+/// The variables that name descriptors which a new process inherits.
+const INHERITED_VARIABLES: [&str; 4] = [
+    LENDING_VARIABLE,
+    KEEPER_VARIABLE,
+    TEMPLATE_VARIABLE,
+    BARE_TEMPLATE_VARIABLE,
+];
+
 /// A path that starts the program of this process, even if its file has been replaced since.
 pub fn own_program() -> PathBuf {
     const LINK: &str = "/proc/self/exe";
@@ -70,8 +82,7 @@ pub fn own_program() -> PathBuf {
 /// The descriptors and settings of a new handler or server.
 #[derive(Debug)]
 pub struct SpawnOptions {
-    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`],
-    /// [`KEEPER_VARIABLE`] and [`TEMPLATE_VARIABLE`] name.
+    /// Its descriptors 0 to 3. It inherits no others, except those that the `INHERITED_VARIABLES` name.
     pub files: [OwnedFd; 4],
     /// The descriptor number at which the child opens its working directory. This process must reserve the number with
     /// a file that the child does not need.
@@ -127,7 +138,7 @@ pub fn start_leader(
     reserve_control_number();
     let parent = getpid();
     let file_limit = original_limit();
-    let inherited = [LENDING_VARIABLE, KEEPER_VARIABLE, TEMPLATE_VARIABLE].map(|name| numeric_variable(command, name));
+    let inherited = INHERITED_VARIABLES.map(|name| numeric_variable(command, name));
     let slots = numeric_variable(command, "ZHIT_SLOTS").unwrap_or(0).unsigned_abs();
     let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots));
     let dir = match command.get_current_dir() {

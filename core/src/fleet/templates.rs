@@ -1,4 +1,4 @@
-//! Decides when the templates of `--preload` load, fork and end. Pure.
+//! Decides when templates load, fork and end. Pure.
 //!
 //! While a template *loads*, it is the process of the first server that needs it, so it fails and hangs like any other
 //! start. Afterwards:
@@ -12,11 +12,14 @@
 //!
 //! Only the latest version loads a template, because the files of older versions are gone. With `--stop-first`, all
 //! other templates end before that.
+//!
+//! A [bare](Preload::is_bare) template only saves time, so it never fails a start. If its process declines, is unfit or
+//! is lost before its first copy, the servers of its version start directly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Action, Fleet, ServerId};
+use super::{Action, Fleet, Policy, ServerId};
 use crate::protocol::Moment;
 
 /// The maximum number of outstanding orders across all templates. Each must be completed within the patience.
@@ -33,11 +36,13 @@ const PATIENCE_STEPS: u32 = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TemplateId(u64);
 
-/// The settings of `--preload`.
+/// How servers are forked from a template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preload {
     /// How long a template may take to fork a copy.
     pub patience: Duration,
+    /// Whether the template holds only the language's runtime, and each copy loads the release itself.
+    pub is_bare: bool,
 }
 
 /// An action for the caller.
@@ -47,6 +52,8 @@ pub enum TemplateAction {
     Load(ServerId),
     /// Ask the template to fork a copy for this server, and report when the copy [exists](Fleet::on_copied).
     Copy(TemplateId, ServerId),
+    /// Start the process of this server directly, because its version has no bare template.
+    Bypass(ServerId),
     /// A copy is overdue. Report the template as [broken](Fleet::on_template_broken), unless a debugger holds it.
     Inspect(TemplateId),
     /// Let the template exit and run its exit handlers. It has no copies left.
@@ -60,6 +67,8 @@ pub enum TemplateAction {
 pub struct Loss {
     /// Whether the next server will load a new template. If not, this version cannot start any more servers.
     pub is_replaceable: bool,
+    /// Whether the template was bare, so that its servers can start without it.
+    pub was_bare: bool,
     /// The servers whose start must be reported as failed, so that a program whose templates never fork does not
     /// restart without a pause.
     pub failed: Vec<ServerId>,
@@ -77,6 +86,7 @@ enum State {
 struct Template {
     version: u64,
     state: State,
+    is_bare: bool,
 }
 
 impl Template {
@@ -110,6 +120,8 @@ struct PendingFork {
 pub(super) struct Templates {
     /// The version whose template is kept even if it has no servers.
     wanted: Option<u64>,
+    /// The newest version that cannot have a bare template.
+    bypassed: Option<u64>,
     loaded: BTreeMap<TemplateId, Template>,
     last_id: TemplateId,
     /// The servers whose process is a template that is still loading, with its version.
@@ -125,6 +137,15 @@ impl Templates {
     pub(super) fn usable(&self, version: u64) -> Option<TemplateId> {
         let mut all = self.loaded.iter();
         all.find_map(|(id, template)| (template.version == version && template.is_usable()).then_some(*id))
+    }
+
+    /// The usable template that holds the release of this version, which a bare one does not.
+    pub(super) fn with_release(&self, version: u64) -> Option<TemplateId> {
+        self.usable(version).filter(|id| !self.loaded[id].is_bare)
+    }
+
+    fn give_up_bare(&mut self, version: u64) {
+        self.bypassed = self.bypassed.max(Some(version));
     }
 
     /// A reload or an edit has begun this version.
@@ -212,6 +233,12 @@ impl Templates {
     }
 }
 
+impl Policy {
+    fn has_bare_template(self) -> bool {
+        self.preload.is_some_and(|preload| preload.is_bare)
+    }
+}
+
 impl Fleet {
     /// The template from which this server is forked, if it has loaded.
     pub fn template_of(&self, id: ServerId) -> Option<TemplateId> {
@@ -219,17 +246,34 @@ impl Fleet {
     }
 
     /// Turns this server's process into the returned template, now that it has loaded its code. If the process cannot
-    /// be forked safely, it is stopped, and the server's start must be reported as failed.
+    /// be forked safely, it is stopped. The server's start must then be reported as failed, unless the template is
+    /// bare.
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
+        let is_bare = self.position(id).policy().has_bare_template();
         let templates = &mut self.templates;
         templates.last_id.0 += 1;
         let version = templates.loading.remove(&id).unwrap_or(0);
-        let state = State::Loaded;
-        templates.loaded.insert(templates.last_id, Template { version, state });
+        let template = Template {
+            version,
+            state: State::Loaded,
+            is_bare,
+        };
+        templates.loaded.insert(templates.last_id, template);
         if !is_fit {
             templates.end(now, templates.last_id, out);
+            if is_bare {
+                templates.give_up_bare(version);
+            }
         }
         templates.last_id
+    }
+
+    /// The process of this server will serve instead of becoming a bare template.
+    pub fn on_declined(&mut self, id: ServerId) {
+        if let Some(&version) = self.templates.loading.get(&id) {
+            self.templates.give_up_bare(version);
+        }
+        self.templates.forget(id);
     }
 
     /// Records that the copy for this server exists.
@@ -267,20 +311,21 @@ impl Fleet {
     fn lose_template(&mut self, now: Moment, id: TemplateId, template: Template, out: &mut Vec<Action>) -> Loss {
         let void = self.templates.orders.extract_if(.., |_, order| order.template == id);
         let void: Vec<ServerId> = void.map(|(id, _)| id).collect();
-        let failed = if template.state == State::Loaded {
-            void
-        } else {
-            Vec::new()
+        let failed = match template.state {
+            State::Loaded if template.is_bare => {
+                self.templates.give_up_bare(template.version);
+                Vec::new()
+            }
+            State::Loaded => void,
+            _ => Vec::new(),
         };
-        if self
-            .rollout
-            .fallback()
-            .is_some_and(|fallback| fallback.number == template.version)
-        {
+        let fallback = self.rollout.fallback();
+        if fallback.is_some_and(|fallback| fallback.number == template.version) {
             self.end_fallback(now, out);
         }
         Loss {
             is_replaceable: template.version == self.rollout.latest().number,
+            was_bare: template.is_bare,
             failed,
         }
     }
@@ -317,10 +362,15 @@ impl Fleet {
             let position = self.position(id);
             let is_latest = version == self.rollout.latest().number;
             let policy = position.policy();
+            let may_load = is_latest && self.templates.bypassed != Some(version);
             match self.templates.usable(version).zip(policy.preload) {
                 _ if !position.is_starting(id) => {}
                 Some((template, preload)) => self.templates.order(now, template, id, preload, out),
-                None if is_latest => self.templates.load(id, version, policy.stops_first, out),
+                None if may_load => self.templates.load(id, version, policy.stops_first, out),
+                None if is_latest => {
+                    self.templates.forget(id);
+                    out.push(Action::Template(TemplateAction::Bypass(id)));
+                }
                 None => self.position_mut(id).abandon(now, id, out),
             }
         }

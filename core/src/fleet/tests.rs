@@ -20,6 +20,12 @@ const GRACE: Duration = Duration::from_secs(10);
 
 const PRELOAD: Preload = Preload {
     patience: Duration::from_secs(8),
+    is_bare: false,
+};
+
+const BARE: Preload = Preload {
+    is_bare: true,
+    ..PRELOAD
 };
 
 const POLICY: Policy = Policy {

@@ -144,7 +144,7 @@ impl Fleet {
         if self.rollout.trial().is_none() || self.renewal() != Outcome::Refused {
             return None;
         }
-        self.templates.usable(self.rollout.latest().number)
+        self.templates.with_release(self.rollout.latest().number)
     }
 
     /// Describes an old version that has stopped serving. Its servers may still be finishing their Hits, or exiting.

@@ -74,7 +74,7 @@ impl Fleet {
             .or((is_sound && is_in_use).then_some(self.rollout.latest()))?;
         // One sleep policy applies to the whole fleet.
         version.policy.shrinking = policy.shrinking;
-        let can_start = version.has_program || self.templates.usable(version.number).is_some();
+        let can_start = version.has_program || self.templates.with_release(version.number).is_some();
         (can_start && !policy.stops_first).then_some(version)
     }
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import gc
+import io
 import os
 import re
 import select
@@ -14,7 +15,7 @@ import struct
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from operator import methodcaller
 
 from .constants import NO_SIGPIPE, ORDER_BYTES, ORDER_FILES
@@ -32,7 +33,8 @@ def forked(control: int) -> Iterator[None]:
 
     The `with` block runs in each copy, which then exits, so only the template reaches the callers' `finally` blocks. See
     src/worker/server/templates.md for the protocol."""
-    template = _Template(control)
+    gc.collect()  # Otherwise garbage could keep a descriptor open for ever.
+    template = _Template(control, _writable_files())
     template.fork_copies()
     copy = _Copy(template)
     try:
@@ -60,7 +62,8 @@ class _Template:
 
     _LANDLOCK_RESTRICT_SELF, _PR_SET_PDEATHSIG, _PR_SET_PTRACER = 446, 1, 0x5961_6D61
 
-    def __init__(self, control: int) -> None:
+    def __init__(self, control: int, files: Sequence[io.IOBase]) -> None:
+        """`files` are flushed before each fork."""
         import ctypes
 
         try:
@@ -75,8 +78,7 @@ class _Template:
         self._getenv = libc.getenv
         self._getenv.restype = ctypes.c_char_p
         self._syscall.argtypes, self._prctl.argtypes = [ctypes.c_long] * 3, [ctypes.c_ulong] * 5
-        gc.collect()  # Otherwise garbage could keep a descriptor open for ever.
-        self._files = _writable_files()
+        self._files = files
         self._hooks, self._descriptors = _ForkHooks(), _Descriptors()
 
     def flush(self) -> None:
@@ -95,28 +97,30 @@ class _Template:
         self.flush()
         _name_threads()
         gc.freeze()  # Otherwise a collection in a copy would write to the shared pages and unshare them.
-        self._control.send(b"template", NO_SIGPIPE)
+        if not self.follow_orders():
+            self.follow_logs()  # An exit handler may log.
+            gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
+            sys.exit()
+
+    def follow_orders(self, is_outdated: Callable[[], bool] = bool) -> bool:
+        """Returns True in each copy. Returns False in the template when the worker no longer needs it, or if it `is_outdated` at an order."""
         try:
-            is_copy = self._follow_orders()
+            self._control.send(b"template", NO_SIGPIPE)
+            return self._fork_for_each_order(is_outdated)
         except BaseException:  # noqa: BLE001 - from a signal handler; skip exit handlers, which could remove files that copies still use
             try:
                 traceback.print_exc()
             finally:
                 os._exit(1)
-        if not is_copy:
-            self.follow_logs()  # An exit handler may log.
-            gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
-            sys.exit()
 
-    def _follow_orders(self) -> bool:
-        """Returns True in each copy, and False in the template when the worker no longer needs it."""
+    def _fork_for_each_order(self, is_outdated: Callable[[], bool]) -> bool:
         room = socket.CMSG_SPACE(ORDER_FILES * struct.calcsize("i"))
         while True:
             try:
                 order, rights, _, _ = self._control.recvmsg(ORDER_BYTES, room, socket.MSG_CMSG_CLOEXEC)
             except ConnectionError:
                 order = b""
-            if not order:
+            if not order or is_outdated():
                 return False
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
             self.flush()  # Another thread may have buffered more output, which the copy would duplicate.

@@ -17,6 +17,7 @@ SEND_SECONDS = 5  # How long the keeper waits for a peer to read a line.
 USER_SOCKET, SERVER_SOCKET = "door", "servers"  # The socket names in a pool's folder.
 REPORT_BYTES = 4 << 20  # The most that a sandboxed server may send to the keeper over its lifetime.
 INHERITED = "inherited"  # Passed to a sandboxed server in place of the server socket's path.
+BARE_TEMPLATE = "ZHIT_BARE_TEMPLATE"  # Asks `zhit serve` for a bare template. In a server, it holds the descriptor of the offer.
 
 In = TypeVar("In")
 Out = TypeVar("Out")

@@ -17,7 +17,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
-from zhit._keeper.peers import INHERITED, SERVER_SOCKET
+from zhit._keeper.peers import BARE_TEMPLATE, INHERITED, SERVER_SOCKET
 from zhit._keeper.sharing import OF_SYSTEMD
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ class Service:
         self.process = subprocess.Popen(
             [self._program, "serve", *flags, "--", *plan["server"], keeper_socket],
             cwd=plan["directory"],
-            env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname()},
+            env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname(), BARE_TEMPLATE: "wanted"},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

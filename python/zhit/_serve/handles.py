@@ -107,8 +107,8 @@ class Handles:
         description: Marker = {"special": ["__bool__"]} if defined and classes.may_be_false(kind) else {}
         if defined:
             description["defines"] = defined
-        if self.keeps(value):  # An untrusted caller must not learn a memory address.
-            description["id"] = hash(_SALT + id(value).to_bytes(8, "little")) & values.EXACT_INTEGER
+        if self.keeps(value):  # An untrusted caller must not learn a memory address. Forked servers share the salt and addresses.
+            description["id"] = hash(b"%b%d %d" % (_SALT, os.getpid(), id(value))) & values.EXACT_INTEGER
         return description
 
     def resolve(self, marker: Marker) -> object:

@@ -25,7 +25,7 @@ fn simulate(seed: u64) -> Trace {
         stops_first: world.below(3) == 0,
         belongs_to_hit: slots == 1,
         shrinking: Some(Shrinking { minimum, after }),
-        preload: (world.below(2) == 0).then_some(PRELOAD),
+        preload: [None, Some(PRELOAD), None, Some(BARE)][world.below(4) as usize],
         ..POLICY
     };
     world.reload(Release::Good, policy);

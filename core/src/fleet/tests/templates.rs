@@ -64,6 +64,70 @@ fn a_template_that_has_never_forked_fails_its_server() {
 }
 
 #[test]
+fn servers_start_directly_if_a_bare_template_cannot_make_its_first_copy() {
+    let policy = Policy {
+        preload: Some(BARE),
+        ..OWN
+    };
+    for fate in ["declines", "is unfit", "breaks", "exits"] {
+        let mut bench = Bench {
+            fleet: Fleet::new(2),
+            out: Vec::new(),
+        };
+        bench.renews(0, policy);
+        let [
+            Action::Start(first),
+            Action::Start(second),
+            Action::Template(TemplateAction::Load(loader)),
+        ] = bench.tick(0)[..]
+        else {
+            panic!("one of two servers must load the template");
+        };
+        let mut expected = vec![first, second];
+        let (fleet, out) = (&mut bench.fleet, &mut Vec::new());
+        if fate == "declines" {
+            fleet.on_declined(loader);
+            expected.retain(|id| *id != loader);
+        } else {
+            let template = fleet.on_loaded(at(0), loader, fate != "is unfit", out);
+            let loss = match fate {
+                "is unfit" => None,
+                "breaks" => {
+                    fleet.on_tick(at(0), out);
+                    fleet.on_template_broken(at(0), template, out)
+                }
+                _ => fleet.on_template_exited(at(0), template, out),
+            };
+            assert!(
+                loss.is_none_or(|loss| loss.was_bare && loss.failed.is_empty()),
+                "{fate}"
+            );
+        }
+        expected.sort_unstable();
+        let bypass = |id| Action::Template(TemplateAction::Bypass(id));
+        assert_eq!(
+            bench.tick(1),
+            expected.into_iter().map(bypass).collect::<Vec<_>>(),
+            "{fate}"
+        );
+        assert_eq!(bench.tick(2), [], "{fate}");
+    }
+}
+
+#[test]
+fn a_reload_starts_a_new_bare_template_and_the_old_one_is_no_fallback() {
+    let policy = Policy {
+        preload: Some(BARE),
+        ..FRESH
+    };
+    let mut world = reloaded(Release::SetupFails, policy);
+    assert!(world.templates.values().eq(&[0, 1]));
+    assert_eq!(world.fleet.refused_template(), None);
+    assert_eq!(answers(&mut world, 3), [0], "only the running copy has the old release");
+    assert!(world.templates.values().eq(&[1]));
+}
+
+#[test]
 fn an_exiting_worker_waits_for_its_template_and_kills_a_slow_one() {
     let (mut bench, template) = ordered();
     bench.does(|fleet, out| fleet.leave(at(1), out));

@@ -268,6 +268,10 @@ impl World {
                 self.exit(id);
             }
             (Stage::Loads { is_template: true }, _) if is_stopped => {}
+            (Stage::Loads { is_template: true }, _) if is_unlucky && self.is_bare(id) => {
+                self.change(|fleet, _, _| fleet.on_declined(id));
+                self.later(Happening::Server(id, Stage::SetsUp));
+            }
             (Stage::Loads { is_template: true }, _) => {
                 self.processes.remove(&id);
                 let template = self.change(|fleet, now, out| fleet.on_loaded(now, id, true, out));
@@ -294,6 +298,10 @@ impl World {
             }
             (Stage::RunsHit(proof), _) => self.run_hit(id, release, proof),
         }
+    }
+
+    fn is_bare(&self, id: ServerId) -> bool {
+        self.fleet.position(id).policy().preload == Some(BARE)
     }
 
     /// Keeps the program of a process that has finished its setup, or checks the libraries of a kept one.
@@ -430,6 +438,7 @@ impl World {
                 );
                 self.load(id, true);
             }
+            Action::Template(TemplateAction::Bypass(id)) => self.load(id, false),
             Action::Template(TemplateAction::Copy(template, id)) => {
                 self.later(Happening::Server(id, Stage::Forks(template)));
             }

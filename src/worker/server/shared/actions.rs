@@ -38,6 +38,7 @@ impl State {
                 Some(Task::Copy(template, self.launch(id)?))
             }
             TemplateAction::Copy(..) => None,
+            TemplateAction::Bypass(id) => self.launch(id).map(Task::Bypass),
             TemplateAction::Inspect(template) => Some(Task::InspectTemplate(template)),
             TemplateAction::End(template) => Some(Task::EndTemplate(template)),
             TemplateAction::Kill(template) => Some(Task::KillTemplate(template)),

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zhit_core::fleet::Preload;
 use zhit_core::protocol::{Timing, WorkerId};
 
-use crate::layout::Spelling;
+use crate::layout::{ServerSettings, Spelling};
+use crate::os::spawn::BARE_TEMPLATE_VARIABLE;
 use crate::sandbox::Sandbox;
 use crate::worker::Foreground;
 
@@ -45,6 +47,27 @@ impl Context {
     /// Whether the keeper of a Python pool has started this worker.
     pub(crate) fn has_keeper(&self) -> bool {
         self.foreground.as_ref().is_some_and(|one| one.is_python_pool())
+    }
+
+    /// How servers with these settings are forked; `None` if each one starts directly.
+    ///
+    /// Sandboxed servers get no bare template, because its copies share their addresses and hash seed. Nor does a pool
+    /// that may fall asleep, which should then use no memory.
+    pub(crate) fn preload(&self, settings: &ServerSettings) -> Option<Preload> {
+        let is_bare = !settings.preloads
+            && self.has_keeper()
+            && self.sandbox.is_none()
+            && settings.min_processes != Some(0)
+            && std::env::var_os(BARE_TEMPLATE_VARIABLE).is_some();
+        (settings.preloads || is_bare).then_some(Preload {
+            patience: self.timing.patience,
+            is_bare,
+        })
+    }
+
+    /// Whether the first server with these settings may choose to become a bare template.
+    pub(crate) fn offers_bare_template(&self, settings: &ServerSettings) -> bool {
+        self.preload(settings).is_some_and(|preload| preload.is_bare)
     }
 
     /// Whether advice may name the flags of `zhit serve`.

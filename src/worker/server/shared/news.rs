@@ -75,6 +75,8 @@ pub(crate) enum ServerEvent {
     },
     /// The process of this server has accepted a connection instead of becoming a template.
     NoTemplate(ServerId),
+    /// The process of this server has chosen to serve instead of becoming a bare template.
+    TemplateDeclined(ServerId),
     /// A template is running, but has failed to make a copy. `why` completes the sentence "the template ...".
     TemplateBroken {
         template: TemplateId,
@@ -169,6 +171,7 @@ impl State {
             ServerEvent::Exited(id, exited) => self.on_exited(id, &exited),
             ServerEvent::TemplateLoaded { id, fitness } => self.on_template_loaded(id, fitness),
             ServerEvent::NoTemplate(id) => self.on_no_template(id),
+            ServerEvent::TemplateDeclined(id) => self.on_template_declined(id),
             ServerEvent::TemplateBroken { template, pid, why } => self.on_template_broken(template, pid, &why),
             ServerEvent::TemplateExited { template, how, report } => {
                 self.on_template_exited(template, how, report.as_deref());

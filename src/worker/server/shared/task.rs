@@ -22,7 +22,7 @@ pub(crate) enum Task {
         server: Arc<Server>,
         has_hung: bool,
     },
-    /// Create the socket and start the process. With `--preload`, a `Load` or `Copy` provides the process later.
+    /// Create the socket and start the process. With a template, `Load`, `Copy` or `Bypass` provides it later.
     Start(Launch),
     /// Test a working server again, because it closed a Hit's connection without a reply.
     Recheck(ServerId),
@@ -49,6 +49,8 @@ pub(crate) enum Task {
     KeepTemplate(ServerId, TemplateId),
     /// Order a copy of the template for this server.
     Copy(TemplateId, Launch),
+    /// Start the process of this server without a template.
+    Bypass(Launch),
     /// A copy is overdue: report the template as broken, unless a debugger holds it.
     InspectTemplate(TemplateId),
     EndTemplate(TemplateId),

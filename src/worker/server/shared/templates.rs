@@ -1,4 +1,4 @@
-//! Applies the supervisor's events for the templates of `--preload`.
+//! Applies the supervisor's events for templates. Nobody has asked for a bare one, so its troubles get no warning.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,12 +20,19 @@ impl State {
         let template = self.change_fleet(|fleet, now, actions| fleet.on_loaded(now, id, fitness.is_ok(), actions));
         // The supervisor must learn the id before any task uses it.
         self.tasks().insert(earlier_tasks, Task::KeepTemplate(id, template));
-        if let Some(server) = server {
-            self.templates.insert(template, server);
+        let Some(server) = server else { return };
+        let is_bare = self.context.offers_bare_template(&server.server_settings());
+        self.templates.insert(template, server);
+        match fitness {
+            Ok(()) => {}
+            Err(why) if is_bare => self.log(LogLine::Info(format!("the servers start without a template: {why}"))),
+            Err(why) => self.refuse_template(id, &why),
         }
-        if let Err(why) = fitness {
-            self.refuse_template(id, &why);
-        }
+    }
+
+    pub(super) fn on_template_declined(&mut self, id: ServerId) {
+        self.change_fleet(|fleet, _, _| fleet.on_declined(id));
+        self.history.on_start();
     }
 
     pub(super) fn on_no_template(&mut self, id: ServerId) {
@@ -39,7 +46,9 @@ impl State {
     pub(super) fn on_template_broken(&mut self, template: TemplateId, pid: u32, why: &str) {
         let loss = self.change_fleet(|fleet, now, actions| fleet.on_template_broken(now, template, actions));
         let Some(loss) = loss else { return };
-        if loss.failed.is_empty() {
+        if loss.was_bare {
+            self.log(LogLine::Info(format!("the template (pid {pid}) {why}")));
+        } else if loss.failed.is_empty() {
             let next = if loss.is_replaceable {
                 "starting another one"
             } else {
@@ -55,7 +64,7 @@ impl State {
     pub(super) fn on_template_exited(&mut self, template: TemplateId, how: String, report: Option<&Path>) {
         self.templates.remove(&template);
         let loss = self.change_fleet(|fleet, now, actions| fleet.on_template_exited(now, template, actions));
-        let Some(loss) = loss else {
+        let Some(loss) = loss.filter(|loss| !loss.was_bare) else {
             self.log(LogLine::Info(how));
             return;
         };
@@ -80,11 +89,9 @@ impl State {
 
     /// Each reason for a refusal says what to change in the code, and a wider sandbox would not help.
     fn refuse_template(&mut self, id: ServerId, why: &str) {
-        if self.entries.contains_key(&id) {
-            let mut diagnosis = self.diagnose(id, None, not_preloaded(why));
-            diagnosis.has_remedy = true;
-            self.conclude(diagnosis, None);
-        }
+        let mut diagnosis = self.diagnose(id, None, not_preloaded(why));
+        diagnosis.has_remedy = true;
+        self.conclude(diagnosis, None);
     }
 }
 

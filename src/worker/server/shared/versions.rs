@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use zhit_core::fleet::{Fleet, Policy, Preload, ServerId, Shrinking};
+use zhit_core::fleet::{Fleet, Policy, ServerId, Shrinking};
 use zhit_core::protocol::limits::SHRINK_AFTER;
 
 use super::program::KeptProgram;
@@ -61,9 +61,7 @@ impl Servers {
                 minimum,
                 after: server_settings.shrink_after.unwrap_or(SHRINK_AFTER),
             }),
-            preload: server_settings.preloads.then_some(Preload {
-                patience: self.context.timing.patience,
-            }),
+            preload: self.context.preload(server_settings),
         }
     }
 

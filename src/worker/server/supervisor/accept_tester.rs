@@ -90,6 +90,10 @@ impl AcceptTester {
                 let accept_test = self.report(id, progress, Some(&mut listening.process), events);
                 WatchedServer::Running(listening, accept_test)
             }
+            // A library that does not know of bare templates serves without declining.
+            WatchedServer::Loading(template) if template.loading.is_bare && !template.launch.endpoint.has_waiting() => {
+                template.into_server(events)
+            }
             WatchedServer::Loading(template) => return advance_loading(now, context, *template, events),
             untested => untested,
         };

@@ -25,6 +25,9 @@ const RECEIVED_BYTES_MAX: usize = 1024;
 /// The first word of the message with which a template says that it has loaded its code.
 const LOADED: &str = "template";
 
+/// The message with which a process says that it will serve instead of becoming a bare template.
+const DECLINED: &str = "server";
+
 /// The worker's end, which never blocks.
 pub(super) struct Channel(OwnedFd);
 
@@ -83,18 +86,30 @@ pub(super) struct Loading {
     pub(super) channel: Option<Channel>,
     /// The descriptor number of that end.
     pub(super) number: RawFd,
+    /// Whether the template would be bare, in which case the process may decline.
+    pub(super) is_bare: bool,
+}
+
+/// What a process that was started as a template has become.
+pub(super) enum Answer {
+    /// A template with this pid, which closes these descriptors in each copy.
+    Template(u32, Vec<RawFd>),
+    Server,
 }
 
 impl Loading {
-    /// Once the template has loaded its code, returns its pid and the descriptors that it closes in each copy.
-    pub(super) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
+    /// `None` until the process has loaded its code.
+    pub(super) fn answer(&mut self) -> Option<Answer> {
         let Ok(received) = self.channel.as_ref()?.receive() else {
             self.channel = None;
             return None;
         };
         let (message, sender) = received?;
+        if self.is_bare && message == DECLINED {
+            return Some(Answer::Server);
+        }
         let numbers = message.strip_prefix(LOADED)?.split_ascii_whitespace();
         let closed = numbers.flat_map(str::parse).chain([self.number]).collect();
-        Some((sender.as_raw_pid().unsigned_abs(), closed))
+        Some(Answer::Template(sender.as_raw_pid().unsigned_abs(), closed))
     }
 }

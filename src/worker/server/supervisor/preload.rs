@@ -7,6 +7,7 @@ use zhit_core::fleet::{ServerId, TemplateId};
 use zhit_core::protocol::message::TemplateProcess;
 
 use super::accept_test::AcceptTest;
+use super::channel::Answer;
 use super::process::{StartError, SupervisedProcess};
 use super::start_output::StartOutput;
 use super::starting::{Launcher, begin_starting, program_of};
@@ -45,8 +46,10 @@ impl Templates {
         let WatchedServer::Loading(mut pending) = watched else {
             return watched;
         };
-        let Some((pid, closed)) = pending.loading.loaded() else {
-            return WatchedServer::Loading(pending);
+        let (pid, closed) = match pending.loading.answer() {
+            Some(Answer::Template(pid, closed)) => (pid, closed),
+            Some(Answer::Server) => return pending.into_server(events),
+            None => return WatchedServer::Loading(pending),
         };
         // If the process has been killed, the next turn reports its exit.
         if pending.process.is_over_memory_limit() || pending.process.ending != Ending::No {

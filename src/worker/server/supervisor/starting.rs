@@ -33,8 +33,7 @@ impl Launcher {
         self.servers.context()
     }
 
-    /// Creates the socket of a server and starts its process. With `--preload`, the server waits for a template
-    /// instead.
+    /// Creates the socket of a server and starts its process. A server that needs a template waits for it instead.
     pub(super) fn start(
         &self,
         launch: &Launch,
@@ -45,9 +44,20 @@ impl Launcher {
         let now = clock::now();
         let connection = launch.endpoint.listen(now).map_err(|error| socket_error(&error))?;
         let accept_test = accept_tester.first_test(now, connection, launch);
-        if launch.server.server_settings().preloads {
+        if self.context().preload(&launch.server.server_settings()).is_some() {
             return Ok(WatchedServer::AwaitingTemplate(accept_test));
         }
+        self.run(launch, source, accept_test, events)
+    }
+
+    /// Starts the process of a server whose socket exists.
+    pub(super) fn run(
+        &self,
+        launch: &Launch,
+        source: ProgramSource,
+        accept_test: AcceptTest,
+        events: &mut Vec<ServerEvent>,
+    ) -> Result<WatchedServer, StartError> {
         let process = SupervisedProcess::start(self.context(), program_of(launch), source, self.resources(launch)?)?;
         Ok(begin_starting(launch, process, accept_test, Origin::Program, events))
     }
@@ -59,12 +69,14 @@ impl Launcher {
         mut accept_test: AcceptTest,
         events: &mut Vec<ServerEvent>,
     ) -> Result<WatchedServer, StartError> {
+        let context = self.context();
+        let is_bare = context.offers_bare_template(&launch.server.server_settings());
         let resources = ServerResources {
-            memory: None,
             group_record: self.file.server_group(launch.id),
             ..self.resources(&launch)?
         };
-        let (mut process, loading) = SupervisedProcess::start_template(self.context(), program_of(&launch), resources)?;
+        let (mut process, loading) =
+            SupervisedProcess::start_template(context, program_of(&launch), resources, is_bare)?;
         announce(&launch, &mut process, &mut accept_test, Origin::Template, events);
         Ok(WatchedServer::Loading(Box::new(LoadingTemplate {
             launch,

@@ -8,6 +8,8 @@
 //!                                             ▼
 //! without it:                              Starting ──► Running
 //! ```
+//!
+//! A bare template is optional, so its server may also go from `AwaitingTemplate` or `Loading` to `Starting`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +26,8 @@ use super::traceback_pipe::TracebackPipe;
 use crate::layout::{Server, ServerAddress};
 use crate::net::{Interest, Poll};
 use crate::os::clock;
-use crate::worker::server::shared::Launch;
 use crate::worker::server::shared::endpoint::Endpoint;
+use crate::worker::server::shared::{Launch, ServerEvent};
 
 /// How often to check whether the group of a stopped wrapper has ended, if the kernel cannot report it.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
@@ -61,6 +63,15 @@ pub(super) struct LoadingTemplate {
     pub(super) loading: Loading,
     /// This accept test succeeds only if the program starts serving instead of becoming a template.
     pub(super) accept_test: AcceptTest,
+}
+
+impl LoadingTemplate {
+    /// Lets the process carry on as an ordinary server, which it has chosen over becoming a bare template.
+    pub(super) fn into_server(self, events: &mut Vec<ServerEvent>) -> WatchedServer {
+        events.push(ServerEvent::TemplateDeclined(self.launch.id));
+        let (process, endpoint) = (self.process, self.launch.endpoint);
+        WatchedServer::Starting(Box::new(ListeningProcess { process, endpoint }), self.accept_test)
+    }
 }
 
 pub(super) struct OrderedCopy {

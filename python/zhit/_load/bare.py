@@ -1,0 +1,122 @@
+"""The *bare template*, from which a pool's servers are forked unless it has `preload`. It has imported only zhit and the standard library.
+
+Each copy loads the user's code itself, and must behave like a new interpreter in everything but its hash seed and addresses. So the template
+freezes no objects, and a process that cannot keep this promise declines the worker's offer and becomes an ordinary server."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import sysconfig
+import threading
+import time
+from types import ModuleType
+from typing import Any
+
+from zhit import server
+from zhit._keeper.peers import BARE_TEMPLATE
+from zhit._keeper.sharing import identity_of, stamp
+
+# Virtual environments, editable installs and Ubuntu load these in every interpreter. They only install hooks.
+_HOOKS = ("_distutils_hack", "_virtualenv", "__editable__", "apport_python_hook")
+_SITECUSTOMIZE_OF_DEBIAN = b"try: import apport_python_hook except ImportError: pass else: apport_python_hook.install()"
+_CUSTOMIZERS = ("sitecustomize", "usercustomize")
+_SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's orphans by the first.
+
+
+def fork_copies() -> None:
+    """Becomes the bare template if the worker offers that. Returns in each copy, and in a process that serves without a template."""
+    offer = os.environ.pop(BARE_TEMPLATE, "")
+    if not offer.isdecimal():  # Needed by: 0.18.0, whose worker passes on the keeper's request instead of making an offer.
+        return
+    if not _is_bare():
+        with open(int(offer), "wb", buffering=0) as control, contextlib.suppress(ConnectionError):
+            control.write(b"server")
+        return
+    server._crashes.leave_pipe()
+    if memory := os.environ.pop("ZHIT_LEND", None):
+        os.close(int(memory))
+    installation, shown = _Installation(), _ShownVariables()
+    sys.path_importer_cache.clear()  # Each copy must list the directories itself.
+    if not server._Template(int(offer), []).follow_orders(installation.has_changed):
+        os._exit(0)
+    del os.environ["ZHIT_PARENT"]
+    shown.update()
+    _renew_modules()
+    server._crashes.hold(server._find_memory())
+
+
+def _is_bare() -> bool:
+    """Returns False if anything foreign has run here or is watching. It would expect to start again in each server."""
+    is_watched = sys.gettrace() or sys.getprofile() or server._status("TracerPid") != "0" or os.environ.get("LD_PRELOAD")
+    is_wrapped = os.environ.get("LISTEN_PID") != str(os.getpid())
+    if is_watched or is_wrapped or server._status("Threads") != "1":
+        return False
+    standard = sysconfig.get_path("stdlib") + os.sep
+    if any(_is_foreign(name, module, standard) for name, module in list(sys.modules.items())):
+        return False
+    try:
+        import ctypes  # noqa: F401 - forking a copy needs it
+    except ImportError:
+        return False
+    return True
+
+
+def _is_foreign(name: str, module: ModuleType, standard: str) -> bool:
+    file = getattr(module, "__file__", None)
+    if not isinstance(file, str) or name.partition(".")[0] == "zhit" or name.startswith(_HOOKS):
+        return False
+    if name in _CUSTOMIZERS:
+        with contextlib.suppress(OSError), open(file, "rb") as source:
+            return b" ".join(word for line in source for word in line.partition(b"#")[0].split()) not in (b"", _SITECUSTOMIZE_OF_DEBIAN)
+        return True
+    return not file.startswith(standard) or "-packages" in file[len(standard) :]
+
+
+class _Installation:
+    """What a new interpreter reads before it loads the user's code. After pip or a deployment has changed that, the template ends, and the
+    worker starts another one."""
+
+    def __init__(self) -> None:
+        self._directory = os.getcwd()
+        self._folders = list(filter(os.path.isdir, sys.path))
+        modules = [module for name, module in sys.modules.items() if name.startswith(("zhit", *_HOOKS))]
+        files = {sys.executable, os.__file__, "/etc/localtime", *(getattr(module, "__file__", None) for module in modules)}
+        self._files = [*filter(None, files), *(entry for entry in sys.path if entry not in self._folders)]
+        self._state = self._read()
+
+    def has_changed(self) -> bool:
+        return self._read() != self._state
+
+    def _read(self) -> tuple[object, ...]:
+        files = self._files.copy()
+        for folder in self._folders:
+            with contextlib.suppress(OSError):
+                files += [os.path.join(folder, name) for name in os.listdir(folder) if name.endswith(".pth") or name.startswith(_CUSTOMIZERS)]
+        return identity_of(self._directory), {file: stamp(file) for file in files}
+
+
+class _ShownVariables:
+    """/proc shows the variables with which a process was started, so a copy overwrites those of its template."""
+
+    def __init__(self) -> None:
+        import ctypes
+
+        getenv = ctypes.CDLL(None).getenv
+        getenv.restype = ctypes.c_void_p
+        names = [name for name in _SHOWN_IN_PROC if name in os.environ]
+        self._values = {name: (ctypes.c_char * len(os.environ[name])).from_address(getenv(name.encode())) for name in names}
+
+    def update(self) -> None:
+        for name, shown in self._values.items():
+            if len(value := os.environ[name].encode()) == len(shown):
+                shown.raw = value
+
+
+def _renew_modules() -> None:
+    """Corrects what the standard library noted about the process at its import."""
+    main: Any = threading.main_thread()
+    main._set_native_id()  # Before Python 3.13, a fork leaves the parent's.
+    logging = vars(sys.modules["logging"])
+    logging["_startTime"] = time.time_ns() if isinstance(logging["_startTime"], int) else time.time()
