@@ -149,3 +149,44 @@ def start():
     eventually("the daemon has closed its files", lambda: not os.listdir(f"/proc/{daemon}/fd"))
     replace_server(user)
     wait_for_end(daemon)
+
+
+# Each program leaves "saved" in the file {name} when its server exits. The logger keeps `thing` in a cycle that the template made.
+KEEP = "\nimport logging; logging.root.thing = thing"
+SAVE = "import os\ndef save(*_, write=os.write, file=os.open('{name}', os.O_WRONLY | os.O_CREAT)): write(file, b'saved')\n"
+EXITS = {
+    "file": "thing = open('{name}', 'w'); thing.write('saved')",
+    "finalizer": SAVE + "class Thing: __slots__ = (); __del__ = save\nthing = Thing()",
+    "generator": SAVE + "def wait(save):\n try: yield\n finally: save()\nthing = wait(save); next(thing)",
+    "callback": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.ref(json.thing, save); thing = None",
+    "proxy": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.proxy(json.thing, save); thing = None",
+    "frozen": "thing = open('{name}', 'w'); thing.write('saved'); import gc; gc.freeze(); gc.unfreeze()",
+    "old": "thing = open('{name}', 'w'); thing.write('saved'); import gc; gc.collect()",
+    "handler": SAVE + "import atexit; thing = atexit.register(save)",
+    "thread": SAVE + "import threading as t; thing = t.Thread(target=lambda: save(t.main_thread().join())); thing.start()",
+    "stdout": SAVE + "import sys, types; thing = sys.stdout = types.SimpleNamespace(flush=lambda once=[1]: once and save(once.pop()))",
+    "stream": "import ctypes; c = ctypes.CDLL(None); c.fopen.restype = ctypes.c_void_p\n"
+    "thing = c.fputs(b'saved', ctypes.c_void_p(c.fopen(b'{name}', b'w')))",
+}
+
+
+@pytest.mark.modes("program", "python39", "python314")
+def test_a_copy_frees_its_objects_at_the_exit_if_any_could_notice(site):
+    user = User(site, FRESH)
+    for name, program in EXITS.items():
+        equal(run(user, f"exec({program.format(name=name) + KEEP!r}, {{}})"), None)
+    user("pool.close()")
+    equal({name: (site.folder / name).read_text() for name in EXITS}, dict.fromkeys(EXITS, "saved"))
+    equal(site.log("user"), "")
+
+
+def test_a_copy_exits_without_freeing_objects_that_cannot_notice(site):
+    """With PYTHONVERBOSE, Python logs each module that it frees."""
+    if not getattr(sys, "_is_gil_enabled", lambda: True)():
+        pytest.skip("the free-threaded collector has no generations, so a copy cannot tell its own objects")
+    user = User(site, FRESH)
+    user("os.environ.update(PYTHONVERBOSE='1')")
+    for name, module in ("pure", "colorsys"), ("native", "zlib"):
+        run(user, f"sys.modules.update({name}=__import__({module!r}))")
+    user("pool.close()")
+    equal([f"removing {name}" in site.log("user") for name in ("pure", "native")], [False, True])

@@ -6,17 +6,21 @@ freezes no objects, and a process that cannot keep this promise declines the wor
 from __future__ import annotations
 
 import contextlib
+import multiprocessing.resource_tracker  # Every server needs it, for _serve/shared_memory.py.
 import os
 import sys
-import sysconfig
 import threading
 import time
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zhit import server
 from zhit._keeper.peers import BARE_TEMPLATE
 from zhit._keeper.sharing import identity_of, stamp
+from zhit._load import recording
+
+if TYPE_CHECKING:
+    from zhit._load.quick_exit import QuickExit
 
 # Virtual environments, editable installs and Ubuntu load these in every interpreter. They only install hooks.
 _HOOKS = ("_distutils_hack", "_virtualenv", "__editable__", "apport_python_hook")
@@ -25,36 +29,42 @@ _CUSTOMIZERS = ("sitecustomize", "usercustomize")
 _SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's orphans by the first.
 
 
-def fork_copies() -> None:
-    """Becomes the bare template if the worker offers that. Returns in each copy, and in a process that serves without a template."""
+def fork_copies() -> QuickExit | None:
+    """Becomes the bare template if the worker offers that. Returns each copy's exit, or None in a process that serves without a template."""
     offer = os.environ.pop(BARE_TEMPLATE, "")
     if not offer.isdecimal():  # Needed by: 0.18.0, whose worker passes on the keeper's request instead of making an offer.
-        return
+        return None
     if not _is_bare():
         with open(int(offer), "wb", buffering=0) as control, contextlib.suppress(ConnectionError):
             control.write(b"server")
-        return
+        return None
+    from zhit._load import quick_exit
+
     server._crashes.leave_pipe()
     if memory := os.environ.pop("ZHIT_LEND", None):
         os.close(int(memory))
     installation, shown = _Installation(), _ShownVariables()
     sys.path_importer_cache.clear()  # Each copy must list the directories itself.
-    if not server._Template(int(offer), []).follow_orders(installation.has_changed):
+    recording.first_report()
+    template = server._Template(int(offer), [])
+    quick_exit.age_objects()
+    if not template.follow_orders(installation.has_changed):
         os._exit(0)
+    own_exit = quick_exit.QuickExit()
     del os.environ["ZHIT_PARENT"]
     shown.update()
     _renew_modules()
     server._crashes.hold(server._find_memory())
+    return own_exit
 
 
 def _is_bare() -> bool:
     """Returns False if anything foreign has run here or is watching. It would expect to start again in each server."""
     is_watched = sys.gettrace() or sys.getprofile() or server._status("TracerPid") != "0" or os.environ.get("LD_PRELOAD")
     is_wrapped = os.environ.get("LISTEN_PID") != str(os.getpid())
-    if is_watched or is_wrapped or server._status("Threads") != "1":
+    if is_watched or is_wrapped or server._status("Threads") != "1" or sys.implementation.name != "cpython":
         return False
-    standard = sysconfig.get_path("stdlib") + os.sep
-    if any(_is_foreign(name, module, standard) for name, module in list(sys.modules.items())):
+    if any(_is_foreign(name, module) for name, module in list(sys.modules.items())):
         return False
     try:
         import ctypes  # noqa: F401 - forking a copy needs it
@@ -63,7 +73,7 @@ def _is_bare() -> bool:
     return True
 
 
-def _is_foreign(name: str, module: ModuleType, standard: str) -> bool:
+def _is_foreign(name: str, module: ModuleType) -> bool:
     file = getattr(module, "__file__", None)
     if not isinstance(file, str) or name.partition(".")[0] == "zhit" or name.startswith(_HOOKS):
         return False
@@ -71,7 +81,7 @@ def _is_foreign(name: str, module: ModuleType, standard: str) -> bool:
         with contextlib.suppress(OSError), open(file, "rb") as source:
             return b" ".join(word for line in source for word in line.partition(b"#")[0].split()) not in (b"", _SITECUSTOMIZE_OF_DEBIAN)
         return True
-    return not file.startswith(standard) or "-packages" in file[len(standard) :]
+    return not file.startswith(recording.STANDARD_LIBRARY) or "-packages" in file.removeprefix(recording.STANDARD_LIBRARY)
 
 
 class _Installation:
@@ -118,5 +128,6 @@ def _renew_modules() -> None:
     """Corrects what the standard library noted about the process at its import."""
     main: Any = threading.main_thread()
     main._set_native_id()  # Before Python 3.13, a fork leaves the parent's.
-    logging = vars(sys.modules["logging"])
-    logging["_startTime"] = time.time_ns() if isinstance(logging["_startTime"], int) else time.time()
+    multiprocessing.current_process().authkey = os.urandom(len(multiprocessing.current_process().authkey))
+    if logging := getattr(sys.modules.get("logging"), "__dict__", None):
+        logging["_startTime"] = time.time_ns() if isinstance(logging["_startTime"], int) else time.time()

@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 DIFFERENT = ("ZHIT_OWNER", "ZHIT_POOL", "ZHIT_OWN_POOL", "ZHIT_PROGRAM", "ZHIT_SERVER_SOCKET", "ZHIT_LEND", "LISTEN_PID")
+FOR_TEMPLATES = ("ctypes", "_ctypes", "zhit._load.quick_exit")  # Other servers import ctypes too, unless they run with -u.
 
 
 def kind_of(descriptor):
@@ -28,7 +29,7 @@ FACTS = {
     "shown": [SHOWN[name] == os.environ[name] for name in ("ZHIT_OWNER", "ZHIT_PROCESS")],
     "process": [os.environ["LISTEN_PID"] == str(os.getpid()), os.getpgid(0) == os.getpid(), os.getcwd()],
     "sys": [sys.argv, sys.path, str(sys.flags), sys.getrecursionlimit(), len(sys.meta_path)],
-    "modules": sorted(name for name in sys.modules if "ctypes" not in name),  # With -u, only a template needs ctypes.
+    "modules": sorted(name for name in sys.modules if not name.startswith(FOR_TEMPLATES)),
     "signals": [str(signal.getsignal(number)) for number in signal.valid_signals()],
     "status": [STATUS[name] for name in ("SigBlk", "SigIgn", "SigCgt", "Threads", "Umask")],
     "limits": [resource.getrlimit(number) for number in (resource.RLIMIT_CORE, resource.RLIMIT_NOFILE)],
