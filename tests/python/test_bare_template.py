@@ -128,6 +128,23 @@ def test_a_killed_template_is_replaced_silently(site):
     wait_for_end(template)
 
 
+def test_a_reload_starts_a_new_template_and_an_edit_a_new_pool(site):
+    library = "import os, probe\nclass Probe(probe.Probe): version = {}"
+    site.write("library.py", library.format(1))
+    arguments = "'library:Probe', processes=1, pool='named'"
+    user = User(site, arguments)
+    templates = [template_of(user)]
+    site.write("library.py", library.format(20))
+    site.run("zhit", "reload", "--pool", "named")
+    eventually("the new release serves", lambda: run(user, "self.version") == 20)
+    wait_for_end(templates[0])
+    templates.append(template_of(user))
+    site.write("library.py", library.format(300))
+    later = User(site, arguments, log="later")
+    equal(run(later, "self.version"), 300)
+    equal(len({*templates, template_of(later)}), 3)
+
+
 def test_a_daemon_that_a_copy_forks_ends_with_that_copy(site):
     source = """
 import os, time

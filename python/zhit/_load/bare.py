@@ -1,7 +1,7 @@
 """The *bare template*, from which a pool's servers are forked unless it has `preload`. It has imported only zhit and the standard library.
 
-Each copy loads the user's code itself, and must behave like a new interpreter in everything but its hash seed and addresses. So the template
-freezes no objects, and a process that cannot keep this promise declines the worker's offer and becomes an ordinary server."""
+Each copy loads the user's code itself, and must behave like a new interpreter in everything but its hash seed and addresses. So the
+template leaves no object frozen, and a process that cannot keep this promise declines the worker's offer and becomes an ordinary server."""
 
 from __future__ import annotations
 
@@ -103,7 +103,9 @@ class _Installation:
         files = self._files.copy()
         for folder in self._folders:
             with contextlib.suppress(OSError):
-                files += [os.path.join(folder, name) for name in os.listdir(folder) if name.endswith(".pth") or name.startswith(_CUSTOMIZERS)]
+                files += [
+                    os.path.join(folder, name) for name in os.listdir(folder) if name.endswith(".pth") or name.startswith(_CUSTOMIZERS)
+                ]
         return identity_of(self._directory), {file: stamp(file) for file in files}
 
 
