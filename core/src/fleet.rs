@@ -8,8 +8,10 @@
 //! | `position` | how one position replaces its server |
 //! | `versions` | which version each position runs |
 //! | `rollout` | how far the latest version has got |
+//! | `interfaces` | whether a new version would break its callers |
 //! | `trial` | how many Hits a new version gets |
 //! | `proof` | when one of these Hits passes the trial |
+//! | `suspects` | which methods must return before the trial passes |
 //! | `verdict` | whether a version is refused, and what messages say about it |
 //! | `templates` | when the templates of `--preload` load, fork and end |
 //! | `programs` | when a kept program starts instead of the installed file |
@@ -18,12 +20,14 @@
 
 mod demand;
 mod idle_check;
+mod interfaces;
 #[cfg(test)]
 mod invariants;
 mod position;
 mod programs;
 mod proof;
 mod rollout;
+mod suspects;
 mod templates;
 mod trial;
 mod verdict;
@@ -34,11 +38,13 @@ use std::time::Duration;
 use self::demand::DemandState;
 pub use self::demand::Shrinking;
 use self::idle_check::IdleCheck;
+pub use self::interfaces::{Comparison, Difference, Interface};
 pub use self::position::Position;
 pub use self::programs::KeptVersion;
 pub use self::proof::{HitEvent, Proof};
 use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
 use self::rollout::{Rollout, Version};
+pub use self::suspects::Retest;
 use self::templates::Templates;
 pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
 use self::trial::{OldVersion, Trial};
@@ -82,6 +88,8 @@ pub enum Event {
     Replied,
     /// A Hit has [shown](Proof) that the server works.
     Succeeded,
+    /// A Hit has succeeded, but the trial cannot pass yet. The fleet itself turns `Succeeded` into this event.
+    Inconclusive,
     /// A Hit says nothing about the server: it ended while the server was waiting for its caller to send or read, or it
     /// [called no method](Proof::is_skipped). This event precedes `Released`.
     Skipped {
@@ -249,6 +257,11 @@ impl Fleet {
 
     /// Handles an event for a server. Returns whether it is news.
     pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
+        let event = if event == Event::Succeeded && self.renewed_as(id).is_some() && !self.rollout.may_pass() {
+            Event::Inconclusive
+        } else {
+            event
+        };
         let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
         if event == Event::Works {
             self.offer_to_sleeping_pool(id);
@@ -261,7 +274,7 @@ impl Fleet {
         }
         match event {
             Event::Works if is_news && self.renewed_as(id).is_some() => self.rollout.on_latest_works(),
-            Event::Succeeded => self.rollout.on_hit_succeeded(),
+            Event::Succeeded | Event::Inconclusive => self.rollout.on_hit_succeeded(),
             Event::Failed => self.templates.forget(id),
             _ => {}
         }
@@ -284,6 +297,27 @@ impl Fleet {
         if self.renewed_as(id).is_some() {
             self.rollout.on_latest_error(error);
         }
+    }
+
+    /// Names the method in which a Hit's server has crashed or hung. Call this just before the event for that.
+    pub fn on_fault_in(&mut self, id: ServerId, method: String) {
+        if self.renewed_as(id).is_some() {
+            self.rollout.on_latest_fault(id, method);
+        }
+    }
+
+    /// Clears the methods that have [returned](Retest::take_returned) in a Hit. Call this before
+    /// [`Succeeded`](Event::Succeeded), and before [`Released`](Event::Released) unless the Hit
+    /// [was lost](Proof::is_lost).
+    pub fn on_returned(&mut self, id: ServerId, methods: &[String]) {
+        if self.renewed_as(id).is_some() {
+            self.rollout.on_latest_returned(methods);
+        }
+    }
+
+    /// The methods that must return before the trial can pass.
+    pub fn suspects(&self) -> impl Iterator<Item = &str> {
+        self.rollout.suspects().names()
     }
 
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
@@ -445,7 +479,14 @@ impl Fleet {
             } else {
                 PASS_AFTER
             };
-        Proof::passing_after(pass_after)
+        let awaits_retest = !pass_after.is_zero() && !self.rollout.suspects().is_empty();
+        Proof::passing_after(pass_after, awaits_retest && !is_planted(Bug::StopsBeforeRetest))
+    }
+
+    /// The methods whose return a Hit that begins on this server must report.
+    pub fn retest_for(&self, id: ServerId) -> Retest {
+        self.renewed_as(id)
+            .map_or_default(|_| Retest::of(self.rollout.suspects()))
     }
 }
 

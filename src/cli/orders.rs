@@ -34,6 +34,12 @@ pub(super) struct ReloadArgs {
     /// Use this after you change guests, hosts or keys.
     #[arg(long)]
     layout_only: bool,
+    /// Admit a release that can break callers, such as one that removes a method
+    ///
+    /// Otherwise a worker refuses a release that is incompatible with the one that serves, unless it is a rollback. The
+    /// flag applies only to this reload, and the release must still pass its trial. See docs/interface.md.
+    #[arg(long)]
+    allow_breaking: bool,
     /// Reload only the workers and listeners of this pool [default: all, and the broker]
     ///
     /// For the private pool of a local zhit serve, you can name its socket, such as ./app.sock.
@@ -131,6 +137,7 @@ pub(super) fn reload(
         },
         layout: layout.digest(),
         is_layout_only: args.layout_only,
+        allows_breaking: args.allow_breaking,
         wait: args.wait,
     };
     let format = args.json.choose(Format::Json, args.format);

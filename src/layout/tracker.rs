@@ -28,6 +28,8 @@ pub struct Tracker {
     state: LayoutState,
     /// Whether the reload that was just accepted has `--layout-only`.
     is_layout_only: bool,
+    /// Whether it has `--allow-breaking`.
+    allows_breaking: bool,
     /// `None` if the process has no layout, or read it from a pipe.
     watch: Option<Watch>,
 }
@@ -85,6 +87,7 @@ impl Tracker {
         Self {
             state,
             is_layout_only: false,
+            allows_breaking: false,
             watch: place.layout_file().and_then(watch),
         }
     }
@@ -114,7 +117,13 @@ impl Tracker {
             } else {
                 ""
             };
-            info!("{} requested a reload{scope}", one_line(&order.by));
+            self.allows_breaking = order.allows_breaking();
+            let permission = if self.allows_breaking {
+                ", which may break callers"
+            } else {
+                ""
+            };
+            info!("{} requested a reload{scope}{permission}", one_line(&order.by));
             self.is_layout_only = order.is_layout_only;
         }
         is_new
@@ -123,6 +132,11 @@ impl Tracker {
     /// Whether the reload that begins now was requested with `--layout-only`.
     pub fn take_layout_only(&mut self) -> bool {
         std::mem::take(&mut self.is_layout_only)
+    }
+
+    /// Whether the reload that begins now was requested with `--allow-breaking`.
+    pub fn take_allows_breaking(&mut self) -> bool {
+        std::mem::take(&mut self.allows_breaking)
     }
 
     /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.

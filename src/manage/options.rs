@@ -54,6 +54,8 @@ pub struct ReloadOptions {
     pub except: Vec<String>,
     /// Replace only the servers whose settings have changed.
     pub is_layout_only: bool,
+    /// Admit a release that can break its callers.
+    pub allows_breaking: bool,
     /// Which omissions make the reload fail.
     pub strictness: Strictness,
     /// How long to wait for each host.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tracing::{error, info, warn};
 use zhit_core::health::{Event, Health, ReloadReport, Report, StartTest};
-use zhit_core::protocol::message::{LayoutState, Outcome};
+use zhit_core::protocol::message::{InterfaceCheck, LayoutState, Outcome};
 
 use super::generation::Generation;
 use super::handler::{cannot_start_handler, cannot_start_server};
@@ -45,6 +45,8 @@ pub(super) struct Reloads {
     /// Whether the latest servers or programs are the first to use their settings. If so, even `--layout-only` waits
     /// for their trial or test; otherwise, repeating that command would spread refused settings to the next host.
     has_new_settings: bool,
+    /// Whether the last reload has `--allow-breaking`.
+    allows_breaking: bool,
     for_next_entry: FixedOptions,
 }
 
@@ -57,6 +59,7 @@ impl Reloads {
             test: None,
             lost_path: None,
             has_new_settings: false,
+            allows_breaking: false,
             for_next_entry: worker.fixed.clone(),
             worker,
         }
@@ -70,6 +73,7 @@ impl Reloads {
     /// Rereads the options for future Hits. Running Hits keep their current options.
     pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
         let is_layout_only = self.layout.take_layout_only();
+        self.allows_breaking = self.layout.take_allows_breaking();
         let had_handler = !self.worker.reloadable().lacks_handler;
         let read = || match read()? {
             // A truncated file can be valid, and the default builtin would answer every request with "World".
@@ -272,6 +276,9 @@ impl Reloads {
         let pool = &worker.fixed.pool;
         if renews {
             worker.servers.set(&options.handler, options.grace);
+            if self.allows_breaking {
+                worker.servers.allow_breaking();
+            }
         }
         pool_mates::publish(&worker.presence, &options.handler);
         options.warn_of_memory_limit();
@@ -310,7 +317,10 @@ impl Reloads {
 
     /// The layout state to report to the broker.
     pub(super) fn state(&self, handler: ReloadReport) -> LayoutState {
-        let state = self.layout.state();
+        let state = LayoutState {
+            interface: InterfaceCheck::Passed,
+            ..self.layout.state()
+        };
         let is_applied = !matches!(self.held, Some(Held::Waiting(..))) && !self.has_new_settings;
         if state.outcome == Outcome::Refused || (state.reloads.is_empty() && is_applied) {
             return state;
@@ -319,6 +329,7 @@ impl Reloads {
             outcome: handler.outcome.min(state.outcome),
             cause: handler.cause,
             is_applied,
+            interface: self.worker.servers.interface_check(),
             is_settling: self.worker.servers.is_settling(),
             note: handler.notes.join("; "),
             ..state

@@ -13,8 +13,8 @@ use crate::protocol::Peer;
 use crate::protocol::limits::{PONG_WORKERS_MAX, POOLS_COUNTED_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
 use crate::protocol::mesh::LayoutDigest;
 use crate::protocol::message::{
-    Admitted, Inventory, LayoutState, Manage, Managed, Message, OperatorOrder, Outcome, PrivatePool, Reloaded, Remark,
-    Starter,
+    Admitted, InterfaceCheck, Inventory, LayoutState, Manage, Managed, Message, OperatorOrder, Outcome, PrivatePool,
+    Reloaded, Remark, Starter,
 };
 
 /// The layouts of the broker and of this host's listeners. The workers' layouts are in the registry.
@@ -42,7 +42,8 @@ struct LayoutReader<'a> {
 impl LayoutReader<'_> {
     /// This process's progress with the reload.
     fn progress(&self, manage: &Manage) -> Reloaded {
-        let (outcome, detail) = match self.layout.filter(|layout| layout.has_accepted(manage.id)) {
+        let answered = self.layout.filter(|layout| layout.has_accepted(manage.id));
+        let (outcome, detail) = match answered {
             None => (Outcome::Pending, "it has not answered".to_owned()),
             Some(layout) => {
                 let (outcome, detail) = outcome_of(layout, manage);
@@ -58,6 +59,10 @@ impl LayoutReader<'_> {
             detail,
             is_settling: outcome == Outcome::OnTrial && self.layout.is_some_and(|layout| layout.is_settling),
             text: self.layout.and_then(|layout| layout.text),
+            interface: match answered {
+                Some(layout) if !(manage.is_layout_only && layout.is_applied) => layout.interface,
+                _ => InterfaceCheck::Passed,
+            },
         }
     }
 }

@@ -145,6 +145,13 @@ impl Server {
         matches!(self.state, State::Serving { .. } | State::Trying)
     }
 
+    /// Leaves it to the trial alone when this server gets its next Hit.
+    const fn end_rest(&mut self, now: Moment) {
+        if let State::Resting { until } = &mut self.state {
+            *until = now;
+        }
+    }
+
     /// An edit has just added this server, which must wait until the files have settled.
     const fn on_restart(&mut self, start_at: Moment) {
         self.state = State::Waiting { start_at };
@@ -199,6 +206,7 @@ impl Position {
         let is_sure = self.is_sure();
         let policy = self.policy;
         let is_newest = self.wakefulness.is_wanted() && id == self.newest;
+        let is_tried = self.trial_of(id).is_some();
         let is_merely_untested = !self.record.has_doubt() && self.trial_of(id).is_some_and(Trial::is_spotless);
         let Some(server) = self.servers.get_mut(&id) else {
             return false;
@@ -231,11 +239,8 @@ impl Position {
                 _ => server.has_run = true,
             },
             Event::LostRequest | Event::KilledRequest => {}
-            Event::Skipped { .. } if is_merely_untested => {
-                if let State::Resting { until } = &mut server.state {
-                    *until = now;
-                }
-            }
+            Event::Skipped { .. } if is_merely_untested => server.end_rest(now),
+            Event::Inconclusive if is_tried => server.end_rest(now),
             Event::Released => {
                 server.open -= 1;
                 self.wakefulness.on_server_free(now, policy.shrinking);

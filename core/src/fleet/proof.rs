@@ -10,6 +10,7 @@
 //! | the fifth request succeeds | it passes |
 //! | some seconds have passed since the first success | it passes, so that a long Hit cannot hold up a rollout |
 //! | one second has passed, and no old server can take another Hit | it passes, because callers may be waiting beside free slots |
+//! | a method that [crashed in the trial](super::suspects) has not returned in it | only its end counts, because it may yet call that method |
 //! | a request raises an error | the earlier successes no longer count, and that timer stops |
 //! | a deadline passes | that timer stops until the next success, because the server may be hung |
 //! | the server loses a request, hangs or dies | it can no longer pass |
@@ -37,6 +38,8 @@ const ROOM_CHECK_PAUSE: Duration = Duration::from_millis(100);
 pub enum HitEvent {
     /// This many requests have succeeded.
     Successes(u64),
+    /// Each method that had crashed or hung before this Hit began has returned in it.
+    Retested,
     /// A server with methods has answered a request that lists, opens, closes or releases.
     Auxiliary,
     /// A server with methods has replied with an error: an exception, an unknown method or an unreadable call.
@@ -63,6 +66,7 @@ pub struct Proof {
     successes: u64,
     timer: Option<Timer>,
     seen: Seen,
+    awaits_retest: bool,
     is_decided: bool,
 }
 
@@ -72,8 +76,9 @@ enum Seen {
     #[default]
     Nothing,
     Auxiliary,
-    /// A success, an error or a fault.
+    /// A success or an error.
     Evidence,
+    Fault,
 }
 
 /// Runs from a Hit's first success.
@@ -86,9 +91,10 @@ struct Timer {
 
 impl Proof {
     /// The proof of a Hit that passes this long after its first success.
-    pub(super) fn passing_after(pass_after: Duration) -> Self {
+    pub(super) fn passing_after(pass_after: Duration, awaits_retest: bool) -> Self {
         Self {
             pass_after,
+            awaits_retest,
             ..Self::default()
         }
     }
@@ -102,6 +108,7 @@ impl Proof {
         self.seen = self.seen.max(match event {
             HitEvent::Successes(0) | HitEvent::End | HitEvent::Tick | HitEvent::BlockingTick => Seen::Nothing,
             HitEvent::Auxiliary => Seen::Auxiliary,
+            HitEvent::Fault => Seen::Fault,
             _ => Seen::Evidence,
         });
         let passes = match event {
@@ -123,6 +130,10 @@ impl Proof {
                 });
                 self.successes >= SUCCESSES_NEEDED || timer.pass_at <= now
             }
+            HitEvent::Retested => {
+                self.awaits_retest = false;
+                false
+            }
             HitEvent::RawOutput => true,
             HitEvent::MissedDeadline => {
                 self.timer = None;
@@ -132,6 +143,7 @@ impl Proof {
             HitEvent::Tick => self.on_tick(now),
             HitEvent::BlockingTick => self.next_deadline().is_some_and(|at| at <= now),
         };
+        let passes = passes && (!self.awaits_retest || event == HitEvent::End);
         self.is_decided = passes || event == HitEvent::Fault;
         passes
     }
@@ -148,6 +160,11 @@ impl Proof {
         self.seen == Seen::Auxiliary
     }
 
+    /// Whether the server has lost a request, hung or died before the Hit passed.
+    pub fn is_lost(&self) -> bool {
+        self.seen == Seen::Fault && !is_planted(Bug::LostHitClearsMethod)
+    }
+
     fn on_tick(&mut self, now: Moment) -> bool {
         let Some(timer) = &mut self.timer else { return false };
         if timer.check_at <= now {
@@ -159,7 +176,7 @@ impl Proof {
     /// When the next [`Tick`](HitEvent::Tick) is due.
     pub fn next_deadline(&self) -> Option<Moment> {
         match self.timer {
-            Some(timer) if !self.is_decided => Some(timer.pass_at.min(timer.check_at)),
+            Some(timer) if !self.is_decided && !self.awaits_retest => Some(timer.pass_at.min(timer.check_at)),
             _ => None,
         }
     }

@@ -1,8 +1,11 @@
 //! Records how far the latest version has replaced the older ones. `versions.rs` acts on it. Pure.
 
-use super::trial::{OldVersion, Trial};
+use super::interfaces::{Comparison, Difference, Interface, Interfaces};
+use super::suspects::Suspects;
+use super::trial::{Gate, OldVersion, Trial};
 use super::{Event, Policy, ServerId};
 use crate::protocol::Moment;
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The code and the settings of one reload or edit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +46,8 @@ pub(super) struct Rollout {
     renewed: Vec<Option<ServerId>>,
     turn: Option<(usize, ServerId)>,
     trial: Option<Trial>,
+    interfaces: Interfaces,
+    suspects: Suspects,
     last_error: Option<String>,
     attempts: StartAttempts,
     is_failing: bool,
@@ -84,6 +89,21 @@ impl Rollout {
         self.trial
     }
 
+    pub(super) const fn interfaces(&self) -> &Interfaces {
+        &self.interfaces
+    }
+
+    /// Empty unless there is a trial.
+    pub(super) const fn suspects(&self) -> &Suspects {
+        &self.suspects
+    }
+
+    /// Whether a Hit that succeeds on the latest version ends its trial.
+    pub(super) fn may_pass(&self) -> bool {
+        let is_barred = |trial: Trial| trial.old() != OldVersion::Gone && self.interfaces.gate() != Gate::Open;
+        !self.trial.is_some_and(is_barred) && (self.suspects.is_empty() || is_planted(Bug::PassesOnOtherMethod))
+    }
+
     /// The error with which the latest version has last failed a Hit of its trial.
     pub(super) fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()
@@ -113,6 +133,7 @@ impl Rollout {
             Some(_) => OldVersion::Template,
             None => OldVersion::Servers,
         };
+        self.end_version();
         self.fallback = fallback;
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
         self.attempts = StartAttempts::Unlimited;
@@ -121,11 +142,18 @@ impl Rollout {
 
     /// An edit begins a version, which has no trial and only one attempt to start.
     pub(super) fn on_edit(&mut self, policy: Policy, positions: usize) {
+        self.end_version();
         self.fallback = None;
         self.trial = None;
         self.attempts = StartAttempts::One;
         self.is_failing = false;
         self.begin_version(policy, positions);
+    }
+
+    fn end_version(&mut self) {
+        let has_served = self.trial.is_none_or(|trial| trial.old() == OldVersion::Gone);
+        self.interfaces.on_next_version(has_served);
+        self.suspects = Suspects::default();
     }
 
     fn begin_version(&mut self, policy: Policy, positions: usize) {
@@ -172,6 +200,49 @@ impl Rollout {
         self.latest.has_program = false;
     }
 
+    /// The reload that began the latest version had `--allow-breaking`.
+    pub(super) const fn on_breaking_allowed(&mut self) {
+        self.interfaces.allow_breaking();
+    }
+
+    /// A server of the latest version has handed over this list.
+    pub(super) fn on_listed(&mut self, list: Option<Interface>) -> Option<Comparison> {
+        let comparison = self
+            .interfaces
+            .on_listed(self.latest.number, list, self.trial.is_some());
+        self.update_gate();
+        comparison
+    }
+
+    /// Returns false if the result is outdated.
+    pub(super) fn on_compared(&mut self, comparison: &Comparison, difference: &Difference) -> bool {
+        let is_current = self.interfaces.on_compared(self.latest.number, comparison, difference);
+        self.update_gate();
+        is_current
+    }
+
+    fn update_gate(&mut self) {
+        if let Some(trial) = &mut self.trial {
+            trial.set_gate(self.interfaces.gate());
+        }
+    }
+
+    /// A server of the latest version has crashed or hung in this method.
+    pub(super) fn on_latest_fault(&mut self, id: ServerId, method: String) {
+        if self.trial.is_some_and(|trial| !trial.excuses(id)) {
+            self.suspects.on_fault(id, method);
+        }
+    }
+
+    /// These methods have returned on a server of the latest version.
+    pub(super) fn on_latest_returned(&mut self, methods: &[String]) {
+        if let Some(trial) = &mut self.trial {
+            for method in methods {
+                trial.forgive(self.suspects.on_returned(method));
+            }
+        }
+    }
+
     /// A Hit on the latest version is ending with this error.
     pub(super) fn on_latest_error(&mut self, error: String) {
         if self.trial.is_some_and(Trial::is_counting) {
@@ -189,7 +260,11 @@ impl Rollout {
     /// Something has happened to a server of the latest version. Only a trial takes note of it.
     pub(super) fn on_latest_event(&mut self, now: Moment, id: ServerId, event: Event, is_news: bool) {
         if let Some(trial) = &mut self.trial {
+            let losses = trial.losses();
             trial.on(now, id, event, is_news);
+            if trial.losses() > losses {
+                self.suspects.on_loss(id);
+            }
         }
     }
 
@@ -201,6 +276,7 @@ impl Rollout {
     /// A Hit has succeeded on the version on trial. If that was in the canary, the canary becomes the first position.
     pub(super) fn on_trial_passed(&mut self) {
         self.trial = None;
+        self.suspects = Suspects::default();
         if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {
             self.on_position_renewed(0, first);
             self.on_turn_taken(0, first);
@@ -225,7 +301,7 @@ impl Rollout {
         if cannot_start {
             trial.on_failed_start();
         }
-        self.is_failing |= trial.old() == OldVersion::Gone && trial.is_refused();
+        self.is_failing |= trial.old() == OldVersion::Gone && trial.is_refused() && !trial.has_served();
     }
 
     /// The worker has asked for further attempts, and a server takes Hits or did so before it fell asleep.
@@ -249,6 +325,7 @@ impl Rollout {
     /// The worker is exiting, or its handler is no longer a server.
     pub(super) fn on_leave(&mut self) {
         self.on_drain();
+        self.interfaces = Interfaces::default();
         self.is_failing = false;
     }
 }

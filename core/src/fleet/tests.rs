@@ -4,6 +4,7 @@ mod matrix;
 mod positions;
 mod programs;
 mod proofs;
+mod releases;
 mod restarts;
 mod simulator;
 mod templates;

@@ -2,10 +2,13 @@
 //!
 //! | on a server of the new version | then |
 //! |---|---|
+//! | its [interface](super::interfaces) is being compared, or breaks callers | it gets no Hit |
 //! | a Hit begins | the next one follows after the grace period, even if the server crashes meanwhile |
 //! | a Hit succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends without passing, exceeds `--kill-memory`, or is killed after a cancel | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
+//! | a Hit succeeds, but a method that [crashed or hung](super::suspects) has not returned | the trial continues, and the next Hit follows as soon as none is open |
+//! | such a method returns | its losses no longer count |
 //! | a Hit calls no method, or ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |
 //! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
@@ -17,7 +20,7 @@ use crate::protocol::Moment;
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::text::human::count;
 
-/// A version is refused once it has lost this many Hits without serving any.
+/// A version is refused once it has lost this many Hits in its trial.
 pub(super) const LOST_MAX: u32 = 3;
 
 /// Once a version receives all Hits, the counts in its trouble message are capped at this value, because every change
@@ -49,10 +52,20 @@ impl OldVersion {
     }
 }
 
+/// Whether the new version's interface lets it have Hits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Gate {
+    #[default]
+    Open,
+    Comparing,
+    /// It would break callers.
+    Closed,
+}
+
 /// What the Hits of a new version have shown, and what is left of the old one.
 ///
 /// `failed` and `lost` only grow, and `old` only goes from a fallback to servers to nothing, so a refusal lasts until
-/// the next version. The positions rely on that: while anything is left of the old version, they neither restart a
+/// the next version, unless a Hit that is still open clears the losses. The positions rely on that: while anything is left of the old version, they neither restart a
 /// refused one nor give it Hits, and the `follows_` flags outlive a reload. Otherwise a second broken reload would let
 /// `--max-hits` retire the old servers that the first refusal had saved, and nothing could start them again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,6 +77,11 @@ pub(super) struct Trial {
     replied: u32,
     failed: u32,
     lost: u32,
+    /// The losses in methods that have returned since.
+    forgiven: u32,
+    /// What the inconclusive Hits have earned.
+    credit: Credit,
+    gate: Gate,
     /// The server that has ignored a cancel since the last Hit began. That Hit has failed, so a hang isn't a loss.
     excused: Option<ServerId>,
     /// Whether an earlier version was refused, and none has passed its trial since.
@@ -73,6 +91,16 @@ pub(super) struct Trial {
     /// Whether the previous version received all Hits, and failed or lost every one.
     follows_failure: bool,
     old: OldVersion,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Credit {
+    #[default]
+    None,
+    /// A Hit has succeeded, although the trial could not pass.
+    HasServed,
+    /// That has happened since the last Hit began, so the next one need not wait.
+    MayHurry,
 }
 
 impl Trial {
@@ -96,9 +124,9 @@ impl Trial {
         self.follows_failure
     }
 
-    /// When the new version receives its next Hit, or `None` if it was refused.
+    /// When the new version receives its next Hit, or `None` if it was refused or is being compared.
     pub(super) fn next_hit_at(self) -> Option<Moment> {
-        (!self.is_refused()).then_some(self.next_hit_at)
+        (!self.is_refused() && self.gate == Gate::Open).then_some(self.next_hit_at)
     }
 
     /// Whether the new version has yet to receive its first Hit.
@@ -106,12 +134,24 @@ impl Trial {
         self.next_hit_at == Moment::ZERO
     }
 
-    pub(super) const fn is_refused(self) -> bool {
-        self.lost >= LOST_MAX
+    pub(super) fn is_refused(self) -> bool {
+        let is_replaceable = self.old != OldVersion::Gone || is_planted(Bug::RefusesOnlyVersion);
+        self.losses() >= LOST_MAX || (self.gate == Gate::Closed && is_replaceable)
     }
 
-    pub(super) const fn has_lost(self) -> bool {
-        self.lost > 0
+    /// The lost Hits that count towards a refusal.
+    pub(super) const fn losses(self) -> u32 {
+        self.lost - self.forgiven
+    }
+
+    /// Whether a Hit would have passed the trial, but for a method that has yet to return.
+    pub(super) fn has_served(self) -> bool {
+        self.credit != Credit::None
+    }
+
+    /// Whether this server's Hit is being ended because of its caller's cancel.
+    pub(super) fn excuses(self, id: ServerId) -> bool {
+        self.excused == Some(id)
     }
 
     /// Whether the new version has neither failed nor lost a Hit.
@@ -127,7 +167,7 @@ impl Trial {
     /// Whether the old servers must be kept: they may be irreplaceable, and the new version has failed or an earlier
     /// one was refused.
     pub(super) fn needs_old_servers(self) -> bool {
-        self.old.may_be_irreplaceable() && (self.follows_refusal || !self.is_spotless())
+        self.old.may_be_irreplaceable() && (self.has_refusal() || !self.is_spotless())
     }
 
     /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh
@@ -163,6 +203,24 @@ impl Trial {
         self.next_hit_at = next_hit_at;
         self.open += 1;
         self.excused = None;
+        self.keep_pace();
+    }
+
+    const fn keep_pace(&mut self) {
+        if let Credit::MayHurry = self.credit {
+            self.credit = Credit::HasServed;
+        }
+    }
+
+    pub(super) const fn set_gate(&mut self, gate: Gate) {
+        self.gate = gate;
+    }
+
+    /// The method that caused this many losses has returned.
+    pub(super) fn forgive(&mut self, losses: u32) {
+        if !is_planted(Bug::LossOutlivesReturn) {
+            self.forgiven += losses.min(self.losses());
+        }
     }
 
     /// Handles an event for a server of the new version. A Hit's events count even if its server has already exited.
@@ -176,6 +234,10 @@ impl Trial {
                     self.next_hit_at = self.next_hit_at.min(now);
                 }
             }
+            Event::Inconclusive => {
+                self.replied = self.replied.saturating_sub(1);
+                self.credit = Credit::MayHurry;
+            }
             Event::Released => {
                 self.open = self.open.saturating_sub(1);
                 // A request is known to have failed only if there are more replies than open Hits, because an open Hit
@@ -184,6 +246,10 @@ impl Trial {
                     self.replied = self.open;
                     self.failed = self.failed.saturating_add(1);
                 }
+                // The next Hit may crash the process, and would take an open one with it.
+                if self.credit == Credit::MayHurry && self.open == 0 && !is_planted(Bug::InconclusiveHitKeepsPace) {
+                    self.next_hit_at = self.next_hit_at.min(now);
+                }
             }
             Event::LostRequest => self.on_lost(),
             Event::KilledRequest => self.on_failed(),
@@ -191,7 +257,7 @@ impl Trial {
                 self.excused = Some(id);
                 self.on_failed();
             }
-            Event::Overdue | Event::Hung | Event::StuckHit if is_news && self.excused != Some(id) => self.on_lost(),
+            Event::Overdue | Event::Hung | Event::StuckHit if is_news && !self.excuses(id) => self.on_lost(),
             _ => {}
         }
     }
@@ -203,6 +269,7 @@ impl Trial {
 
     const fn on_lost(&mut self) {
         self.lost = self.lost.saturating_add(1);
+        self.keep_pace();
         self.replied = self.replied.saturating_sub(1);
     }
 

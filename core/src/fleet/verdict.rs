@@ -3,7 +3,7 @@
 use humantime::format_duration;
 
 use super::position::Obstacle;
-use super::trial::{OldVersion, Trial};
+use super::trial::{Gate, OldVersion, Trial};
 use super::{Fleet, Position, ServerId, TemplateId};
 use crate::protocol::message::{Outcome, ProcessState};
 
@@ -14,7 +14,7 @@ const NONE_SERVES: &str = "no old server takes new Hits";
 /// The status of the latest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionStatus {
-    /// Its servers are starting.
+    /// Its servers are starting, or its interface is being compared.
     Starting,
     /// It fails to start. The fleet retries, unless it [has given up](Fleet::has_given_up).
     CannotStart,
@@ -22,7 +22,7 @@ pub enum VersionStatus {
     OnTrial,
     /// It has lost requests and served none, and no old server is left. The next requests decide whether it is refused.
     Losing,
-    /// It has lost too many requests, and served none.
+    /// It has lost too many requests, or would break callers.
     Refused,
     /// It is serving in all positions.
     Accepted,
@@ -35,7 +35,8 @@ impl Fleet {
         match self.rollout.trial() {
             _ if self.has_given_up() => VersionStatus::CannotStart,
             Some(trial) if trial.is_refused() => VersionStatus::Refused,
-            Some(trial) if trial.old() == OldVersion::Gone && trial.has_lost() => VersionStatus::Losing,
+            _ if self.rollout.interfaces().gate() == Gate::Comparing => VersionStatus::Starting,
+            Some(trial) if trial.old() == OldVersion::Gone && trial.losses() > 0 => VersionStatus::Losing,
             Some(_) if self.is_renewed() || any(Position::is_on_trial) => VersionStatus::OnTrial,
             None if self.is_renewed() => VersionStatus::Accepted,
             _ if any(|position| position.record.obstacle().is_some()) => VersionStatus::CannotStart,
@@ -90,8 +91,32 @@ impl Fleet {
         }
     }
 
-    /// Describes what is wrong with a new version's requests, or returns `None` if nothing has gone wrong so far.
+    /// Describes what is wrong with the latest version, or returns `None` if nothing has gone wrong so far. The text
+    /// leaves out the [changes](Self::breaking_changes) that break callers.
     pub fn trouble(&self) -> Option<String> {
+        if self.is_refused_for_interface() {
+            let old = self.fate_of_old_version().map_or_default(|fate| format!("; {fate}"));
+            return Some(format!("the new release would break callers, so it is refused{old}"));
+        }
+        let of_hits = self.trouble_of_hits();
+        if self.breaking_changes().is_empty() {
+            return of_hits;
+        }
+        let of_hits = of_hits.map_or_default(|text| format!("; {text}"));
+        Some(format!(
+            "the new release breaks callers, but serves because {}{of_hits}",
+            self.end_of_old_version()
+        ))
+    }
+
+    /// A method that has crashed or hung, if a call that returns can still help the trial to pass.
+    pub fn awaited_method(&self) -> Option<&str> {
+        let trial = self.rollout.trial()?;
+        let gets_hits = trial.old() == OldVersion::Gone || !trial.is_refused();
+        self.suspects().next().filter(|_| gets_hits)
+    }
+
+    fn trouble_of_hits(&self) -> Option<String> {
         let trial = self.rollout.trial()?;
         let Some(harm) = trial.harm() else {
             let text = "neither the previous version nor the new one has served a Hit yet";
@@ -100,12 +125,22 @@ impl Fleet {
         let next = match self.version_status() {
             _ if trial.old() == OldVersion::Gone => format!("and {}", self.end_of_old_version()),
             VersionStatus::Refused => "so it is refused until the next reload".to_owned(),
+            _ if trial.has_served() => "so it gets one Hit at a time".to_owned(),
             _ => format!("so it gets one Hit every {}", format_duration(self.policy().grace)),
         };
         let old = self.fate_of_old_version().map_or_default(|fate| format!("; {fate}"));
         let error = self.rollout.last_error();
         let error = error.map_or_else(String::new, |error| format!("; the last error was {error}"));
-        Some(format!("the new server has {harm} and served none, {next}{old}{error}"))
+        let served = if trial.has_served() { "" } else { " and served none" };
+        let suspects = self.suspects().collect::<Vec<_>>().join(", ");
+        let suspects = match self.awaited_method() {
+            _ if suspects.is_empty() => suspects,
+            Some(_) => format!("; {suspects} crashed or hung, and must return before the trial passes"),
+            None => format!("; it crashed or hung in {suspects}"),
+        };
+        Some(format!(
+            "the new server has {harm}{served}, {next}{old}{error}{suspects}"
+        ))
     }
 
     /// Appends the current consequences to a server's `problem`.

@@ -86,6 +86,28 @@ pub enum Bug {
     ErrorKeepsSuccesses,
     /// A server that is killed after its caller has cancelled counts towards the refusal of its version.
     CancelsRefuse,
+    /// A trial passes on another method, although one that crashed in it has not returned.
+    PassesOnOtherMethod,
+    /// A long Hit stops looking for the method that crashed once others have returned often enough.
+    StopsBeforeRetest,
+    /// After a Hit that only lacked the method that crashed, the next one waits for the grace period.
+    InconclusiveHitKeepsPace,
+    /// A loss counts towards the refusal although its method has returned since.
+    LossOutlivesReturn,
+    /// A method that returns in a Hit is cleared, although that Hit is lost later.
+    LostHitClearsMethod,
+    /// A version that breaks callers begins its trial.
+    AdmitsBreakingChanges,
+    /// A version gets a Hit while its interface is being compared.
+    HitBeforeComparison,
+    /// The interface that served before the present one is refused.
+    RefusesRollback,
+    /// A version that breaks callers counts as refused although no old server is left.
+    RefusesOnlyVersion,
+    /// A version is compared with one that never took over.
+    ComparesWithRefusedVersion,
+    /// `--allow-breaking` also admits later releases.
+    PermissionOutlivesRelease,
     /// A replacement starts the installed file during a trial, although the old program is kept.
     FallbackStartsNewFile,
     /// The old program stays the fallback although it has loaded other libraries.

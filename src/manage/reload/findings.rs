@@ -6,6 +6,7 @@ use zhit_core::Exit;
 use zhit_core::protocol::mesh::LayoutDigest;
 use zhit_core::protocol::message::{Inventory, Outcome, Pong, PrivatePool, Reloaded};
 
+use super::interfaces;
 use super::report::{Report, is_worker};
 use crate::inspect::PingOptions;
 use crate::inspect::query::troubles::listener_notes;
@@ -103,6 +104,9 @@ impl<'a> Findings<'a> {
         let inventory = host.inventory()?;
         // The reload has made the listeners check whether their sockets stayed in an earlier release.
         for text in listener_notes(&pong, pool) {
+            note(&format_args!("reload: {text}"));
+        }
+        for text in interfaces::notes(&pong, processes, self.reload.is_layout_only) {
             note(&format_args!("reload: {text}"));
         }
         for private in private_pools(&pong, inventory.as_ref()) {

@@ -113,6 +113,25 @@ impl Call {
         slowest.map_or_default(|method| method.name.clone())
     }
 
+    /// The methods that have returned in this request. `has_failed` means that its reply ended with `F`.
+    pub(crate) fn returned_methods(&self, has_failed: bool) -> Vec<&str> {
+        let has_returned = !has_failed && self.raised.is_empty();
+        let own = (has_returned && self.kind == CallKind::Method).then_some(self.method.as_str());
+        let calls = self.block.iter().flat_map(Block::finished);
+        // The request `all` is named after its first error or its last call, so all others have returned.
+        let others = calls.filter(|(method, calls)| *method != self.method || *calls > 1);
+        own.into_iter().chain(others.map(|(method, _)| method)).collect()
+    }
+
+    /// The method to blame if the server crashed or hung while this call was [running](SlotCalls::running_call).
+    pub(crate) fn into_culprit(self) -> Option<String> {
+        // In `all`, zhit.h keeps the last method's name during the close. Without a row of its own in the block, a
+        // method's later returns would go unnoticed too.
+        let is_in_method =
+            self.returned.is_none() || self.block.as_ref().and_then(Block::running) == Some(&self.method);
+        (self.kind == CallKind::Method && is_in_method).then_some(self.method)
+    }
+
     /// Names the error and the method, such as `KeyError in price`.
     pub(crate) fn describe_error(&self) -> String {
         let error = if self.raised.is_empty() {
@@ -210,8 +229,13 @@ impl SlotCalls {
 
     /// The method that is running, or that was running when the process exited; empty if none.
     pub(crate) fn running(&self) -> String {
+        self.running_call().method
+    }
+
+    /// The whole report about that method.
+    pub(crate) fn running_call(&self) -> Call {
         let stamp = Some(self.words.load(RUNNING)).filter(|stamp| *stamp > self.words.load(FIRST));
-        stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default().method
+        stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default()
     }
 
     fn read(&self, stamp: u64) -> Option<Call> {
@@ -270,6 +294,50 @@ mod tests {
         // The earlier Hit's thread keeps running.
         slot.words.store(RUNNING, stamp);
         assert_eq!([slot.running(), slot.of_request(1).method], [""; 2]);
+    }
+
+    /// The call after these `M` frames, where `-` is an empty one and `!` an error.
+    fn after(frames: &str, is_answered: bool) -> Call {
+        let mut calls = framed::FramedCalls::default();
+        for word in frames.split(' ') {
+            match word {
+                "!" => calls.on_raised("KeyError".to_owned()),
+                name => calls.on_named(Moment::ZERO, name.replace('-', "")),
+            }
+        }
+        calls.call(is_answered)
+    }
+
+    #[test]
+    fn only_a_method_is_blamed_for_a_crash() {
+        for (frames, culprit) in [
+            ("words", Some("words")),
+            ("load words", Some("words")),
+            ("- __init__", None),
+            ("words - close", None),
+        ] {
+            assert_eq!(after(frames, false).into_culprit().as_deref(), culprit, "{frames}");
+        }
+    }
+
+    #[test]
+    fn each_call_of_a_block_can_clear_its_method_unless_it_failed() {
+        for (frames, has_failed, has_returned) in [
+            ("words", false, true),
+            ("words", true, false),
+            ("words !", false, false),
+            ("words size - close", false, true),
+            ("words size ! - close", false, true),
+            ("size words ! - close", false, false),
+            ("size words - close", true, false),
+        ] {
+            let call = after(frames, true);
+            assert_eq!(
+                call.returned_methods(has_failed).contains(&"words"),
+                has_returned,
+                "{frames}"
+            );
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //! | `news` | the supervisor's single operation, which exchanges its observations for tasks |
 //! | `templates` | applies its events for the templates of `--preload` |
 //! | `versions` | operations that replace or end all servers |
+//! | `trials` | compares interfaces, and words the advice about a trial |
 //! | `status`, `readiness` | questions about the servers |
 //! | `state` | the state itself, and the only path that changes the fleet |
 //! | `actions`, `task` | turn the fleet's actions into tasks |
@@ -47,6 +48,7 @@ mod task;
 mod templates;
 #[cfg(test)]
 mod tests;
+mod trials;
 mod troubles;
 mod versions;
 

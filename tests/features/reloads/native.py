@@ -26,8 +26,8 @@ def call(site: Site, method: str, code: int | None = 0) -> str:
     return site.run("zhit", "client", "--pool", "p", *WAIT, "--call", method, code=code).strip()
 
 
-def reload(site: Site, code: int = 0) -> str:
-    return site.run("zhit", "reload", *WAIT, code=code)
+def reload(site: Site, *flags: str, code: int = 0) -> str:
+    return site.run("zhit", "reload", *WAIT, *flags, code=code)
 
 
 def ping(site: Site) -> str:

@@ -1,4 +1,4 @@
-/* A server for the tests of trials. RELEASE is its number; STARTS=0 or THROWS=1 breaks it. */
+/* A server for the tests of trials. RELEASE is its number; STARTS=0 or THROWS=1 breaks it, and PAGE its callers. */
 #include "zhit_methods.h"
 
 #ifndef RELEASE
@@ -9,6 +9,9 @@
 #endif
 #ifndef THROWS
 #define THROWS 0
+#endif
+#ifndef PAGE
+#define PAGE "page"
 #endif
 
 #ifdef HAS_LIBRARY
@@ -57,8 +60,20 @@ static void hang(zhit_call *call) {
     }
 }
 
+/** Crashes on page -1, and hangs on page -2. */
+static void words(zhit_call *call) {
+    int page = zhit_int(call, 0);
+    (page == -1 ? crash : page == -2 ? hang : release)(call);
+}
+
 static const zhit_method methods[] = {
-    {"release()", release}, {"fail()", fail}, {"parts()", parts}, {"crash()", crash}, {"hang()", hang}, {0},
+    {"release()", release},
+    {"fail()", fail},
+    {"parts()", parts},
+    {"crash()", crash},
+    {"hang()", hang},
+    {"words(int " PAGE ")", words},
+    {0},
 };
 
 int main(int count, char **words) {

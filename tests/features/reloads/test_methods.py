@@ -17,9 +17,11 @@ from .native import WAIT, call, install, ping, program, reload
 pytestmark = pytest.mark.needs("cc")
 
 SOURCE = """
+import os
 class Shop:
     def release(self): return {release}
     def fail(self): raise KeyError("no such price")
+    def words(self, page): return os._exit(9) if page == -1 else {release}
     def close(self): pass
 """
 OPEN, LIST, CLOSE = {"do": "open"}, {"do": "list"}, {"do": "close"}
@@ -43,18 +45,18 @@ def ask(connection: socket.socket, request: object) -> bytes:
     send(connection, request)
     kind, payloads = b"", b""
     with connection.makefile("rb") as replies:
-        while kind not in (b"E", b"F"):
+        while kind not in (b"E", b"F", b"X"):
             kind, length = struct.unpack(">cI", replies.read(5))
             payloads += replies.read(length)
     return payloads
 
 
 class Shop:
-    """A pool whose grace period never ends, so that a reload gives the new release one Hit that counts."""
+    """A pool whose grace period by default never ends, so that a reload gives the new release one Hit that counts."""
 
-    def __init__(self, site: Site, language: str, route: str) -> None:
+    def __init__(self, site: Site, language: str, route: str, grace: str = "1h") -> None:
         self.site, self.language, self.release = site, language, 0
-        flags = ["--pool", "p", "--slots", "2", "--grace", "1h", *(["--record", "records"] if route == "recorded" else [])]
+        flags = ["--pool", "p", "--slots", "2", "--grace", grace, *(["--record", "records"] if route == "recorded" else [])]
         command = ["./server"] if language == "c" else [sys.executable, "-m", "zhit.host", "shop:Shop"]
         site.env["PYTHONPATH"] = str(ROOT / "python")
         self.install()
@@ -133,6 +135,34 @@ def test_all_is_skipped_without_a_method_and_passes_like_its_calls(shop, calls):
     assert "on trial" in text
     assert "failed" not in text
     shop.hit(all_of(OPEN, *calls))
+    shop.passes()
+
+
+@pytest.mark.parametrize(
+    ("route", "is_all", "page"),
+    [("c lent", False, -1), ("c lent", True, -2), ("c frames", True, -1), ("python memory", True, -1), ("python frames", False, -1)],
+)
+def test_a_method_that_crashed_or_hung_must_return_before_the_trial_passes(site, route, is_all, page):
+    shop = Shop(site, *route.split(), grace="300ms")
+
+    def hit_with_words(page: int) -> None:
+        calls = RETURNS, {"method": "words", "args": [page]}, RETURNS
+        shop.hit(*([all_of(*calls)] if is_all else calls[:2]))
+
+    shop.begin_trial()
+    if page == -2:
+        with connect(shop.address) as connection:
+            connection.sendall(struct.pack(">cI", b"H", 13) + b"timeout=100ms")
+            ask(connection, all_of(RETURNS, {"method": "words", "args": [page]}))
+            eventually("the hang is reported", lambda: "lost 1 Hit" in ping(site))
+    else:
+        hit_with_words(page)
+    for _ in range(2):
+        eventually("the new release serves another method", lambda: call(site, "release") == "2")
+    text = " ".join(site.run("zhit", "ping", code=3).split())
+    assert "words crashed or hung, and must return before the trial passes; to test it, run zhit" in text
+    assert "--pool p --call words ARGUMENTS" in text
+    eventually("the trial ends", lambda: hit_with_words(1) or "trial" not in ping(site))
     shop.passes()
 
 

@@ -709,6 +709,7 @@ fn layout_state() -> LayoutState {
         note: String::new(),
         text: None,
         starter: Starter::Unknown,
+        interface: InterfaceCheck::Unreported,
     }
 }
 
@@ -733,6 +734,7 @@ fn orders() -> Vec<Sample> {
             detail: "the new server has failed 1 page".into(),
             is_settling: false,
             text: None,
+            interface: InterfaceCheck::Unreported,
         }],
         inventory: Some(Box::new(Inventory {
             admitted: vec![Admitted {

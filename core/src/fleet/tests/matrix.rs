@@ -11,6 +11,9 @@ const WAIT: u64 = 3000;
 const TRIAL: u64 = 8000;
 const REPAIR: u64 = 5000;
 
+/// A release that has renamed a method.
+const BREAKS: Release = Release::Lists("ax");
+
 #[derive(Clone, Copy, Debug)]
 struct Cell {
     policy: Policy,
@@ -22,7 +25,7 @@ struct Cell {
 
 impl Cell {
     fn all() -> Vec<Self> {
-        use Release::{CannotStart, Crashes, Good, Poisoned, SetupFails, Slow};
+        use Release::{CannotStart, Crashes, CrashesInOne, Good, Lists, Poisoned, SetupFails, Slow};
         fn vary<T: Copy>(cells: &mut Vec<Cell>, values: &[T], set: fn(&mut Cell, T)) {
             for mut cell in std::mem::take(cells) {
                 for value in values {
@@ -77,6 +80,9 @@ impl Cell {
                 Crashes(2),
                 Crashes(REQUESTS),
                 Poisoned,
+                CrashesInOne,
+                Lists("abc"),
+                BREAKS,
             ],
             |cell, release| cell.release = release,
         );
@@ -98,11 +104,14 @@ impl Cell {
         } = self.policy;
         let running = shrinking.map_or(self.processes, |_| u32::from(!self.is_asleep));
         match self.release {
-            Release::Good | Release::Poisoned => true,
+            Release::Good | Release::Poisoned | Release::MeetsBadUploads => true,
+            Release::Lists(_) if self.release != BREAKS => true,
             _ if (preload.is_some() && !stops_first) || self.has_kept_program() => true,
             _ if running <= u32::from(stops_first) => false,
             Release::CannotStart | Release::SetupFails => max_hits != Some(1),
-            Release::Slow | Release::Crashes(_) | Release::Throws => max_hits.is_none(),
+            Release::Slow | Release::Crashes(_) | Release::CrashesInOne | Release::Throws | Release::Lists(_) => {
+                max_hits.is_none()
+            }
         }
     }
 }
@@ -158,18 +167,20 @@ fn check(cell: Cell) {
     world.run(if cell.is_asleep { 5000 } else { 1000 });
     assert_eq!(world.processes.is_empty(), cell.is_asleep);
     world.reload(cell.release, cell.policy);
-    let loads = if cell.release == Release::Slow {
-        cell.processes
-    } else {
-        1
+    let loads = match cell.release {
+        Release::Slow => cell.processes,
+        Release::CrashesInOne => 2,
+        _ => 1,
     };
     let report = watch(&mut world, TRIAL * u64::from(loads), 0);
     let (is_bad, lost) = match cell.release {
-        Release::Good | Release::Slow => (false, 0),
+        // Without an old server, a release that breaks callers serves.
+        BREAKS => (cell.is_safe(), 0),
+        Release::Good | Release::Slow | Release::Lists(_) => (false, 0),
         Release::Poisoned => (false, 1),
         Release::CannotStart | Release::SetupFails => (true, 0),
-        Release::Crashes(_) => (true, 3),
-        Release::Throws => unreachable!("such a release is neither accepted nor refused"),
+        Release::Crashes(_) | Release::CrashesInOne => (true, 3),
+        Release::Throws | Release::MeetsBadUploads => unreachable!("other tests have these"),
     };
     // Once a slow release has passed, `--max-hits` makes callers wait for its starts, unless it is preloaded.
     let is_slow_anyway = cell.release == Release::Slow && cell.has_kept_program() && cell.policy.max_hits.is_some();
@@ -179,9 +190,16 @@ fn check(cell: Cell) {
         report.unserved
     };
     let failed = (world.seen.lost, unserved);
-    assert_eq!(failed == (lost, 0), cell.is_safe(), "lost and unserved: {failed:?}");
+    if cell.release == BREAKS {
+        assert_eq!(failed, (0, 0), "a refusal must not cause an outage");
+        assert_eq!(world.seen.answers.contains(&1), !cell.is_safe());
+        assert!(world.fleet.trouble().is_some_and(|text| text.contains("callers")));
+    } else {
+        assert_eq!(failed == (lost, 0), cell.is_safe(), "lost and unserved: {failed:?}");
+    }
     assert!(cell.is_safe() || !report.has_promised_old_server);
-    assert_eq!(report.was_refused, is_bad);
+    // A release that breaks callers is refused until `--max-hits` has retired the last old server.
+    assert!(report.was_refused == is_bad || (cell.release == BREAKS && cell.policy.max_hits.is_some()));
     assert_eq!(
         world.fleet.is_failing(),
         matches!(cell.release, Release::Crashes(_)) && !cell.is_safe()
@@ -191,7 +209,7 @@ fn check(cell: Cell) {
             (world.fleet.renewal(), report.has_promised_old_server),
             (Outcome::Refused, cell.is_safe())
         );
-        assert!(!world.seen.answers.contains(&1));
+        assert!(!world.seen.answers.contains(&1) || cell.release == Release::CrashesInOne);
     } else {
         assert_eq!(
             (world.fleet.renewal(), world.seen.answers.last()),

@@ -10,6 +10,9 @@ use super::*;
 const STEP: u64 = 20;
 const SLOW_LOAD: u64 = 6400;
 
+/// A comparison outlasts the rest before a new server's first Hit.
+const COMPARISON: u64 = 1200;
+
 /// The number of requests in each Hit.
 pub(super) const REQUESTS: u64 = 3;
 
@@ -25,21 +28,45 @@ pub(super) enum Release {
     Poisoned,
     /// In every Hit, the last method raises an error.
     Throws,
+    /// It crashes in `words`. Only every fourth Hit calls that method, beginning with the first.
+    CrashesInOne,
+    /// Four of its first Hits crash it. In those between, the same method returns before another raises an error.
+    MeetsBadUploads,
+    /// It works, and has these methods, one letter each. Other releases have `a` and `b`.
+    Lists(&'static str),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+impl Release {
+    fn interface(self) -> Option<Interface> {
+        let list = if let Self::Lists(list) = self { list } else { "ab" };
+        (!list.is_empty()).then(|| list.as_bytes().into())
+    }
+}
+
+fn missing_methods(old: &[u8], new: &[u8]) -> Result<Vec<String>, String> {
+    if [old, new].contains(&&b"?"[..]) {
+        return Err("unreadable".to_owned());
+    }
+    let missing = old.iter().filter(|method| !new.contains(method));
+    Ok(missing
+        .map(|method| format!("{} is gone", char::from(*method)))
+        .collect())
+}
+
+#[derive(Clone, PartialEq, Eq)]
 enum Happening {
     Server(ServerId, Stage),
     TemplateExits(TemplateId),
     Order(u32),
+    Compared(Comparison),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 enum Stage {
     Loads { is_template: bool },
     Forks(TemplateId),
     SetsUp,
-    RunsHit(Proof),
+    RunsHit(Proof, Retest),
     Exits,
 }
 
@@ -56,6 +83,29 @@ pub(super) struct SimulatedProcess {
     is_stopped: bool,
 }
 
+/// Reports the evidence of a Hit, as its claim does in the worker.
+struct SimulatedHit {
+    id: ServerId,
+    proof: Proof,
+    retest: Retest,
+}
+
+impl SimulatedHit {
+    fn judge(&mut self, world: &mut World, event: HitEvent) {
+        if self.proof.on(at(world.now), event) {
+            world.fleet.on_returned(self.id, &self.retest.take_returned());
+            world.on(self.id, Event::Succeeded);
+        }
+    }
+
+    fn end(&mut self, world: &mut World) {
+        self.judge(world, HitEvent::End);
+        if !self.proof.is_lost() {
+            world.fleet.on_returned(self.id, &self.retest.take_returned());
+        }
+    }
+}
+
 /// What clients and operators have seen.
 #[derive(Default)]
 pub(super) struct Seen {
@@ -64,6 +114,10 @@ pub(super) struct Seen {
     pub(super) lost: u32,
     /// The number of Hits that have ended with an error.
     pub(super) raised: u32,
+    /// How many Hits each release has run.
+    hits: BTreeMap<usize, u32>,
+    /// How many servers had to list their methods.
+    pub(super) lists: u32,
     /// The servers that have failed.
     pub(super) troubles: BTreeSet<ServerId>,
 }
@@ -180,6 +234,12 @@ impl World {
         }
     }
 
+    pub(super) fn crash_newest_server(&mut self) {
+        if let Some(id) = self.processes.keys().next_back().copied() {
+            self.exit(id);
+        }
+    }
+
     /// The oldest template dies.
     pub(super) fn crash_template(&mut self) {
         if let Some(id) = self.templates.keys().next().copied() {
@@ -237,6 +297,10 @@ impl World {
             match self.due.remove(index).1 {
                 Happening::Server(id, stage) => self.reach(id, stage),
                 Happening::TemplateExits(id) => self.exit_template(id),
+                Happening::Compared(comparison) => {
+                    let difference = comparison.run(missing_methods);
+                    self.change(|fleet, now, out| fleet.on_compared(now, &comparison, &difference, out));
+                }
                 Happening::Order(wakes) => self.change(|fleet, now, out| fleet.on_wakes(now, wakes, out)),
             }
         }
@@ -293,10 +357,20 @@ impl World {
             (Stage::SetsUp, _) if is_unlucky => self.exit(id),
             (Stage::SetsUp, _) => {
                 if self.may_serve(id) {
+                    self.hand_over(id, self.releases[release]);
                     self.on(id, Event::Works);
                 }
             }
-            (Stage::RunsHit(proof), _) => self.run_hit(id, release, proof),
+            (Stage::RunsHit(proof, retest), _) => self.run_hit(id, release, proof, retest),
+        }
+    }
+
+    fn hand_over(&mut self, id: ServerId, release: Release) {
+        if self.fleet.needs_interface(id) {
+            self.seen.lists += 1;
+            let comparison = self.change(|fleet, now, out| fleet.on_listed(now, id, release.interface(), out));
+            self.due
+                .extend(comparison.map(|comparison| (self.now + COMPARISON, Happening::Compared(comparison))));
         }
     }
 
@@ -341,20 +415,26 @@ impl World {
         Some(release)
     }
 
-    fn run_hit(&mut self, id: ServerId, release: usize, mut proof: Proof) {
-        let crashes_in = match self.releases[release] {
-            Release::Crashes(request) => Some(request),
-            Release::Poisoned if self.seen.lost == 0 => Some(REQUESTS),
-            _ => None,
-        };
+    /// The method that the next Hit on this release calls, the request that crashes, and whether the last one raises.
+    fn plan_hit(&mut self, release: usize) -> (&'static str, Option<u64>, bool) {
+        let earlier = self.seen.hits.entry(release).or_default();
+        let earlier = std::mem::replace(earlier, *earlier + 1);
+        match self.releases[release] {
+            Release::Crashes(request) => ("words", Some(request), false),
+            Release::Poisoned if self.seen.lost == 0 => ("words", Some(REQUESTS), false),
+            Release::Throws => ("words", None, !self.only_lists),
+            Release::CrashesInOne if earlier % 4 > 0 => ("size", None, false),
+            Release::MeetsBadUploads if earlier > 6 || earlier % 2 == 1 => ("words", None, earlier <= 6),
+            Release::CrashesInOne | Release::MeetsBadUploads => ("words", Some(1), false),
+            _ => ("words", None, false),
+        }
+    }
+
+    fn run_hit(&mut self, id: ServerId, release: usize, proof: Proof, retest: Retest) {
+        let (method, crashes_in, throws) = self.plan_hit(release);
         let is_on_trial = proof.is_on_trial();
-        let mut judge = |world: &mut Self, event| {
-            if proof.on(at(world.now), event) {
-                world.on(id, Event::Succeeded);
-            }
-        };
+        let mut hit = SimulatedHit { id, proof, retest };
         let requests = if self.only_lists { 0 } else { REQUESTS };
-        let throws = self.releases[release] == Release::Throws && !self.only_lists;
         let auxiliary = if is_on_trial {
             HitEvent::Auxiliary
         } else {
@@ -366,33 +446,33 @@ impl World {
         for request in 1..=requests {
             if crashes_in == Some(request) {
                 self.seen.lost += 1;
-                judge(self, HitEvent::Fault);
+                hit.judge(self, HitEvent::Fault);
+                self.fleet.on_fault_in(id, method.to_owned());
                 self.on(id, Event::LostRequest);
-                judge(self, HitEvent::End);
+                hit.end(self);
                 return self.exit(id);
             }
             if request == 1 {
                 self.on(id, Event::Replied);
             }
-            let raises = throws && request == REQUESTS && is_on_trial;
-            judge(
-                self,
-                if raises {
-                    HitEvent::Raised
-                } else {
-                    HitEvent::Successes(1)
-                },
-            );
+            if throws && request == REQUESTS && is_on_trial {
+                hit.judge(self, HitEvent::Raised);
+                continue;
+            }
+            if hit.retest.on_returned(method) {
+                hit.judge(self, HitEvent::Retested);
+            }
+            hit.judge(self, HitEvent::Successes(1));
         }
-        judge(self, auxiliary);
+        hit.judge(self, auxiliary);
         self.processes.get_mut(&id).unwrap().hits -= 1;
         if throws {
             self.seen.raised += 1;
         } else {
             self.seen.answers.push(release);
         }
-        judge(self, HitEvent::End);
-        if proof.is_skipped() {
+        hit.end(self);
+        if hit.proof.is_skipped() {
             self.on(id, Event::Skipped { has_replied: true });
         }
         self.on(id, Event::Released);
@@ -473,7 +553,8 @@ impl World {
             assert!(!process.is_stopped, "server {id} gets a Hit after its stop");
             (process.hits, process.begun) = (process.hits + 1, process.begun + 1);
             self.waiting.pop_front();
-            self.later(Happening::Server(id, Stage::RunsHit(self.fleet.proof_for(id))));
+            let hit = Stage::RunsHit(self.fleet.proof_for(id), self.fleet.retest_for(id));
+            self.later(Happening::Server(id, hit));
         }
         let Some(demand) = demand else { return };
         let pending = self.ordered - demand.wakes;

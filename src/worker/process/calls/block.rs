@@ -52,6 +52,16 @@ impl Block {
         self.running = (!next.is_empty()).then(|| (next.to_owned(), now));
     }
 
+    /// The methods that have finished a call, and how many.
+    pub(super) fn finished(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.finished.iter().map(|method| (method.name.as_str(), method.calls))
+    }
+
+    /// The method whose call has not finished.
+    pub(super) fn running(&self) -> Option<&str> {
+        Some(&self.running.as_ref()?.0)
+    }
+
     fn add(&mut self, name: String, calls: u64, micros: u64) {
         if calls > 0 {
             let method = MethodWork {

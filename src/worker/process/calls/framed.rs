@@ -45,11 +45,6 @@ impl FramedCalls {
         self.latest.raised = error;
     }
 
-    /// The method that was named last.
-    pub(crate) fn running(&self) -> &str {
-        &self.latest.method
-    }
-
     /// The call that stands for the request. Once `all` is answered, that is the call with its first error, or else its
     /// last call before the close.
     pub(crate) fn call(&self, is_answered: bool) -> Call {

@@ -123,6 +123,14 @@ impl SocketLine {
         self.claim.calls().map_or_default(|calls| calls.of_request(request))
     }
 
+    /// The call that is running, or that was running when the server exited.
+    pub(crate) fn running_call(&self) -> Call {
+        if self.named.0 > self.replies {
+            return self.named.1.call(false);
+        }
+        self.claim.calls().map_or_default(|calls| calls.running_call())
+    }
+
     /// The server sent output at this time, either here or directly to the caller.
     pub(crate) fn on_output(&mut self, at: Moment) {
         self.claim.report_output(at, self.received < ReceivedSoFar::Output);
@@ -290,10 +298,7 @@ impl Line for SocketLine {
     }
 
     fn method(&self) -> String {
-        if self.named.0 > self.replies {
-            return self.named.1.running().to_owned();
-        }
-        self.claim.calls().map_or_default(|calls| calls.running())
+        self.running_call().method
     }
 
     fn host(&self) -> &str {
@@ -380,13 +385,13 @@ impl Line for SocketLine {
                 self.judge_reply(true);
             }
             DialogueEvent::Late(at, grace) => self.claim.report_late(at, grace),
-            DialogueEvent::LostRequest => self.claim.report_lost_request(),
+            DialogueEvent::LostRequest => self.claim.report_lost_request(self.running_call()),
             DialogueEvent::LostLine => self.claim.report_lost(),
             DialogueEvent::MustDie => self.claim.kill(),
         }
     }
 
     fn notify_hung(&mut self, now: Moment, grace: Duration) -> Option<PathBuf> {
-        self.claim.report_hung(now, grace)
+        self.claim.report_hung(now, grace, self.running_call())
     }
 }

@@ -157,7 +157,7 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
         line.claim.report_finished();
     }
     if returned.end.was_taken() && returned.end.cause == Cause::LineEnded {
-        line.claim.report_lost_request();
+        line.claim.report_lost_request(line.running_call());
     }
     returned.why_lost = returned
         .end

@@ -106,6 +106,7 @@ impl State {
             number: fleet.number_of(id),
             slots: fleet.policy().slots,
             is_trusted: position.is_trusted(),
+            needs_interface: self.needs_interface(id),
             is_only_attempt: fleet.is_only_attempt(id),
             latest: (
                 fleet.latest_version(),

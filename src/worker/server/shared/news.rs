@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::{Event, Fleet, ServerId, TemplateId};
+use zhit_core::fleet::{Event, Fleet, Interface, ServerId, TemplateId};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::{size, span};
 
@@ -43,6 +43,8 @@ pub(crate) enum ServerEvent {
     ProgramOpened(ServerId, Option<Arc<KeptProgram>>),
     /// The kept program of this starting server must not serve, for this reason.
     ProgramLost(ServerId, String),
+    /// The list of methods that a server has handed over during its accept test. [`Works`](Self::Works) follows.
+    Listed(ServerId, Option<Interface>),
     /// An accept test succeeded. `connection` is the accept test's connection, if it is still open, and `bytes` is the
     /// resident memory of the process.
     Works {
@@ -155,6 +157,7 @@ impl State {
             ServerEvent::FileChanged { latest } => self.on_file_changed(latest),
             ServerEvent::ProgramOpened(id, program) => self.on_program_opened(id, program),
             ServerEvent::ProgramLost(id, why) => self.on_program_lost(id, &why),
+            ServerEvent::Listed(id, list) => self.on_listed(id, list),
             ServerEvent::Works { id, connection, bytes } => self.on_accept_test_passed(id, connection, bytes),
             ServerEvent::Measured { id, bytes } => {
                 if self.memory_limit().is_some_and(|limit| bytes > limit) {

@@ -152,7 +152,7 @@ impl State {
 
     /// Changes the fleet, and queues a task for each resulting action.
     pub(super) fn change_fleet<T>(&mut self, change: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
-        let earlier_trouble = self.fleet.trouble();
+        let earlier_trouble = self.version_trouble();
         let had_trial = self.fleet.has_trial();
         let mut actions = Vec::new();
         let result = change(&mut self.fleet, self.now, &mut actions);
@@ -161,7 +161,7 @@ impl State {
         }
         self.troubles.retain(|trouble| self.fleet.is_unresolved(trouble.id));
         self.programs.retain(|version, _| self.fleet.keeps_program(*version));
-        let trouble = self.fleet.trouble();
+        let trouble = self.version_trouble();
         if trouble != earlier_trouble {
             self.effects.log.extend(trouble.map(LogLine::Warning));
         }
@@ -189,7 +189,7 @@ impl State {
         self.tasks.len()
     }
 
-    const fn wake(&mut self) {
+    pub(super) const fn wake(&mut self) {
         self.effects.must_wake = true;
     }
 

@@ -172,7 +172,7 @@ impl State {
                 let trouble = best.or(self.troubles.first());
                 trouble.map(|trouble| self.describe_trouble(trouble))
             }
-            _ => fleet.trouble(),
+            _ => self.version_report(),
         };
         (fleet.renewal(), cause.unwrap_or_default())
     }
@@ -199,7 +199,7 @@ impl State {
             decisive.map_or(ServerState::Starting, |trouble| trouble.state)
         };
         let problems = [
-            fleet.trouble(),
+            self.version_trouble(),
             self.describe_stuck(),
             troubles.first().map(|trouble| self.describe_trouble(trouble)),
             self.oversize.clone(),

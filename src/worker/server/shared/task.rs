@@ -4,7 +4,7 @@
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 
-use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::fleet::{Comparison, ServerId, TemplateId};
 use zhit_core::protocol::Moment;
 
 use super::diagnosis::Diagnosis;
@@ -24,6 +24,8 @@ pub(crate) enum Task {
     },
     /// Create the socket and start the process. With a template, `Load`, `Copy` or `Bypass` provides it later.
     Start(Launch),
+    /// Begin to compare the interface of a new release with the old one.
+    Compare(Comparison),
     /// Test a working server again, because it closed a Hit's connection without a reply.
     Recheck(ServerId),
     /// Refuse the connections that a running process has not accepted.
@@ -67,6 +69,8 @@ pub(crate) struct Launch {
     pub(crate) slots: u32,
     /// Whether the same program has just worked in this position, so that a shorter accept test is enough.
     pub(crate) is_trusted: bool,
+    /// Whether the server must hand over the list of its methods.
+    pub(crate) needs_interface: bool,
     /// Whether the fleet gives up if this start fails.
     pub(crate) is_only_attempt: bool,
     /// The number and the settings of the latest version, which is a newer one if this server belongs to the fallback.

@@ -25,6 +25,7 @@ use crate::os::Waker;
 use crate::runtime::state::{WorkerFile, WorkerInfo};
 use crate::sockets::Stream;
 use crate::worker::crashes::{self, CrashReports, Ending};
+use crate::worker::process::calls::Call;
 use crate::worker::process::info::ProcessInfo;
 use crate::worker::server::Claim;
 
@@ -302,7 +303,7 @@ impl World {
                 self.hits.insert(slot, (stream, claim));
             }
             3 => {
-                claim.report_lost_request();
+                claim.report_lost_request(Call::default());
                 claim.report_lost();
             }
             4 => {

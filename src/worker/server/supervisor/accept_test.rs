@@ -1,6 +1,7 @@
 //! Finds out whether a server works: opens a connection, sends nothing, and closes it. A server must close it, too.
 //!
-//! The accept test pauses between these steps, unless a new process announces its readiness on the connection.
+//! The accept test pauses between these steps, unless a new process announces its readiness on the connection. It may
+//! then [list its methods](super::handover) there.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -9,8 +10,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, Shutdown};
+use zhit_core::fleet::Interface;
 use zhit_core::protocol::Moment;
 
+use super::handover::Handover;
 use crate::layout::ServerAddress;
 use crate::worker::server::shared::dial::{self, CONNECT_MAX, timed_out};
 
@@ -37,6 +40,7 @@ pub(super) struct AcceptTest {
     hold_time: Duration,
     /// Whether the server may announce its readiness, and whether it has.
     ready: Ready,
+    handover: Handover,
     /// Whether input on the connection wakes the loop. Input that the accept test leaves unread would wake it forever.
     wakes_on_input: bool,
     /// When the accept test began, or when it began to wait for the end of the connection.
@@ -77,6 +81,8 @@ pub(super) enum Finding {
         connection: Option<OwnedFd>,
         /// Whether the server announced its readiness itself.
         has_announced_ready: bool,
+        /// The list of its methods, if it handed one over.
+        interface: Option<Interface>,
     },
     /// The server closes its connections immediately.
     Closes,
@@ -104,6 +110,7 @@ impl AcceptTest {
             must_close,
             hold_time: HOLD_TIME,
             ready: Ready::Ignored,
+            handover: Handover::new(),
             wakes_on_input: false,
             began_at: now,
             check_at: now,
@@ -146,6 +153,11 @@ impl AcceptTest {
         let mut head = [0; READY.len()];
         match rustix::net::recv(connection, &mut head, RecvFlags::PEEK | RecvFlags::DONTWAIT) {
             Err(Errno::AGAIN | Errno::INTR) => {}
+            Ok((1.., _)) if self.ready == Ready::Heard && self.handover.expects(head[0]) => {
+                if let Step::Closing(connection) = &self.step {
+                    self.handover.read(connection);
+                }
+            }
             Ok((_, length)) if head[..length] == READY => {
                 let _ = rustix::net::recv(connection, &mut head, RecvFlags::DONTWAIT);
                 if matches!(self.ready, Ready::Possible | Ready::Expected) {
@@ -221,6 +233,7 @@ impl AcceptTest {
                 return ControlFlow::Break(Finding::Works {
                     connection: Some(connection),
                     has_announced_ready,
+                    interface: None,
                 });
             }
             Step::Taken(connection) => {
@@ -233,6 +246,7 @@ impl AcceptTest {
                 return ControlFlow::Break(Finding::Works {
                     connection: None,
                     has_announced_ready,
+                    interface: self.handover.finish(),
                 });
             }
         };
@@ -307,6 +321,30 @@ mod tests {
                 }
             );
         }
+    }
+
+    /// The list that the worker gets if the server sends these pieces after `Y`, and then closes.
+    fn handed_over(pieces: &[&[u8]]) -> Option<Interface> {
+        let (ours, mut server) = UnixStream::pair().unwrap();
+        let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).with_ready(Ready::Possible);
+        for piece in [&READY[..]].iter().chain(pieces) {
+            server.write_all(piece).unwrap();
+            accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
+        }
+        drop(server);
+        match check_at(Moment::ZERO, accept_test).break_value() {
+            Some(Finding::Works { interface, .. }) => interface,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_list_counts_only_if_it_is_complete_and_within_the_limit() {
+        let list = handed_over(&[b"I\0", b"\0\0\x06{", &READY]);
+        assert_eq!(list.as_deref(), Some(&b"{Y\0\0\0\0"[..]));
+        assert_eq!(handed_over(&[]), None);
+        assert_eq!(handed_over(&[b"I\0\0\0\x03{}"]), None);
+        assert_eq!(handed_over(&[b"I\xff\xff\xff\xff{}"]), None);
     }
 
     #[test]

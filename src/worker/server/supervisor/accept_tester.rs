@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use zhit_core::diagnosis::Symptom;
-use zhit_core::fleet::ServerId;
+use zhit_core::fleet::{Interface, ServerId};
 use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::accept_test::{AcceptTest, Finding, Ready};
@@ -36,6 +36,7 @@ enum Progress {
     Works {
         connection: Option<OwnedFd>,
         has_announced_ready: bool,
+        interface: Option<Interface>,
     },
     Failed,
 }
@@ -113,6 +114,7 @@ impl AcceptTester {
             Progress::Works {
                 connection,
                 has_announced_ready,
+                interface,
             } => {
                 self.expects_ready = has_announced_ready;
                 if let Some(process) = &mut process
@@ -122,6 +124,7 @@ impl AcceptTester {
                     return None;
                 }
                 let bytes = process.map_or(0, SupervisedProcess::on_accept_test_passed);
+                events.push(ServerEvent::Listed(id, interface));
                 events.push(ServerEvent::Works { id, connection, bytes });
             }
             Progress::Failed => {}
@@ -213,10 +216,12 @@ fn check(
         Finding::Works {
             connection,
             has_announced_ready,
+            interface,
         } => {
             return Progress::Works {
                 connection,
                 has_announced_ready,
+                interface,
             };
         }
         Finding::Closes => Symptom::Closes,

@@ -103,6 +103,7 @@ impl Launcher {
             path: launch.endpoint.path().to_owned(),
             memory,
             has_frames,
+            needs_interface: has_frames && launch.needs_interface,
             group_record: self.group_record(launch),
             number: launch.number,
             slots: launch.slots,
