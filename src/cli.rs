@@ -103,6 +103,9 @@ pub fn parse() -> Command {
         let _ = std::io::stdout().write_all(texts::layout_reference().as_bytes());
         std::process::exit(0);
     }
+    if matches!(&words[..], [_, only] if only == crate::worker::READER_ARGUMENT) {
+        std::process::exit(crate::worker::run_reader());
+    }
     if let Some(key) = held_call::hit_of(&words, std::env::var_os(HIT_VARIABLE)) {
         tally::begin_call(key);
     }

@@ -1,8 +1,8 @@
 //! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime
 //! directory.
 //!
-//! All unsafe code of this crate is in `confinement`, `libyaml`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and
-//! `exec`. Each block says why it is sound.
+//! All unsafe code of this crate is in `confinement`, `libyaml`, `mapped`, `memory`, `snapshot`, `spawn`, `tcp`,
+//! `vfork` and `exec`. Each block says why it is sound.
 
 mod about;
 mod access;
@@ -33,6 +33,7 @@ mod process;
 mod random;
 mod role_thread;
 pub mod signals;
+mod snapshot;
 pub mod spawn;
 mod status;
 #[expect(unsafe_code, reason = "no safe wrapper reads TCP_INFO")]
@@ -47,7 +48,7 @@ mod watched_thread;
 pub use about::{is_dumping_core, number_in_its_container, program_name, resident_bytes, user_name, user_of};
 pub use access::check_access;
 pub use archive::{Archive, ArchiveLimits, Inventory};
-pub use cgroup::kills_for_memory;
+pub use cgroup::{kills_for_memory, kills_leftovers};
 pub use debugger::{Debugged, first_uncaught, signal_other_threads, thread_named, thread_writing_to};
 pub(crate) use descriptors::original_limit;
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
@@ -62,6 +63,7 @@ pub use process::{
 };
 pub use random::{fresh_key, random_key};
 pub use role_thread::RoleThread;
+pub use snapshot::Snapshot;
 pub use tree::{empty_tree, remove_tree};
 pub use user_files::{
     closed_directory, config_places, locate, original_dir, path_in, path_of, read_limited, search_path, start_dir,

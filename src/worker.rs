@@ -25,6 +25,7 @@ mod stall;
 mod start_test;
 mod stats;
 
+pub use crashes::{READER_ARGUMENT, run_reader};
 pub use foreground::Foreground;
 pub use options::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 pub use program_dir::ProgramDir;

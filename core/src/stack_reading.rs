@@ -1,4 +1,4 @@
-//! Decides how long a crashed or hung server stays stopped while a debugger reads its stacks, and how it then dies.
+//! Decides how long a crashed or hung server stays stopped for its snapshot, and how it then dies.
 //!
 //! To the rest of the worker, such a process looks like one that is writing its core file: none of its threads runs,
 //! and it has not exited. So the successor of a crashed process never meets its locks or ports. Once a reading has
@@ -11,7 +11,7 @@ use crate::protocol::Moment;
 /// How long a crashed process may take to stop, and later to die. Both need only a moment on a CPU.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// How long a process stays stopped at most; `ZHIT_HELD_SECONDS_` in `zhit.h`. The debugger's own limit is shorter.
+/// How long a process stays stopped at most; `ZHIT_HELD_SECONDS_` in `zhit.h`. A snapshot takes milliseconds.
 const READING_MAX: Duration = Duration::from_secs(15);
 
 /// How long a hung process has after SIGABRT to print its stack or begin its core file, as it does without a reading.
@@ -33,7 +33,7 @@ pub trait Facts {
     fn crash(&self) -> Option<FatalSignal>;
     /// Whether a signal has stopped all its threads.
     fn is_stopped(&self) -> bool;
-    /// Whether the debugger has finished, with or without the stacks.
+    /// Whether its snapshot is finished, or has failed.
     fn is_read(&self) -> bool;
     /// Whether its core file would replace one that another report still needs.
     fn would_replace_core_file(&self) -> bool;
@@ -46,15 +46,9 @@ pub trait Facts {
 /// What the supervisor must do with the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Stop it and start a debugger, if that is needed and possible. Then call [`StackReading::on_debugger_started`] or
-    /// [`StackReading::on_left_to_core_file`].
+    /// Stop it, begin its snapshot, and call [`StackReading::on_snapshot_begun`].
     BeginReading,
-    /// Send SIGCONT. The other threads get no signal, so that the core file shows where they were.
-    Continue,
-    /// Send SIGABRT.
-    Abort,
-    /// The reading is over. Send the fatal signal to the other threads, followed by SIGCONT; the handler of `zhit.h`
-    /// parks those threads, so that no other Hit goes on in a corrupted process. With `None`, send SIGABRT instead.
+    /// The reading is over. Let the process die of this signal, or with `None`, of SIGABRT.
     LetDie(Option<FatalSignal>),
     /// Send SIGKILL to its group.
     Kill,
@@ -71,7 +65,7 @@ enum Stage {
     NotBegun,
     /// The process has announced its crash, and is about to stop.
     Stopping(Moment),
-    /// A debugger is reading the stopped process.
+    /// The worker is taking the snapshot.
     Reading(Moment),
     /// The process is running again, in order to die.
     Dying(Moment),
@@ -120,19 +114,9 @@ impl StackReading {
         }
     }
 
-    /// A debugger has begun to read a crashed process, or a hung one that the supervisor is about to abort.
-    pub fn on_debugger_started(&mut self, now: Moment) {
+    /// The worker has begun the snapshot of a crashed process, or of a hung one that the supervisor is about to abort.
+    pub fn on_snapshot_begun(&mut self, now: Moment) {
         self.0 = Stage::Reading(now + READING_MAX);
-    }
-
-    /// No debugger will read the crashed or hung process. A hung one was never stopped, so the fleet still ends it.
-    #[must_use]
-    pub fn on_left_to_core_file(&mut self, now: Moment) -> Action {
-        if !self.has_begun() {
-            return Action::Abort;
-        }
-        self.0 = Stage::Dying(now + STEP_MAX);
-        Action::Continue
     }
 
     /// Lets the process die of its own signal, or of SIGABRT if it hangs.
@@ -145,7 +129,7 @@ impl StackReading {
 
 #[cfg(test)]
 mod tests {
-    use super::Action::{Abort, BeginReading, Continue, Kill, LetDie};
+    use super::Action::{BeginReading, Kill, LetDie};
     use super::Stage::{Dying, Killed, NotBegun, Reading, Stopping};
     use super::*;
     use Fact::{Aborted, Crashed, Dumping, Read, Replaces, Stopped};
@@ -231,16 +215,11 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_either_read_or_left_to_its_core_file() {
-        for (stage, action, next) in [
-            (Stopping(after(1)), Continue, Dying(after(5000))),
-            (NotBegun, Abort, NotBegun),
-        ] {
-            let (mut read, mut left) = (StackReading(stage), StackReading(stage));
-            read.on_debugger_started(after(0));
-            assert_eq!(read.0, Reading(after(15_000)), "{stage:?}");
-            let result = left.on_left_to_core_file(after(0));
-            assert_eq!((result, left.0), (action, next), "{stage:?}");
+    fn the_snapshot_of_a_crashed_or_hung_process_has_a_deadline() {
+        for stage in [Stopping(after(1)), NotBegun] {
+            let mut reading = StackReading(stage);
+            reading.on_snapshot_begun(after(0));
+            assert_eq!(reading.0, Reading(after(15_000)), "{stage:?}");
         }
     }
 

@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -60,6 +61,26 @@ pub fn kills_for_memory() -> Option<u64> {
         .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
 }
 
+/// Whether a process that outlives this one is likely to be killed: with its container, or by systemd, which kills the
+/// control group of a service that has stopped.
+pub fn kills_leftovers() -> bool {
+    /// The kernel's fixed number for the host's PID namespace.
+    const HOST_NAMESPACE: u64 = 0xEFFF_FFFC;
+    let is_in_container = fs::metadata("/proc/self/ns/pid").is_ok_and(|namespace| namespace.ino() != HOST_NAMESPACE);
+    is_in_container || is_of_service(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
+}
+
+/// Whether the innermost unit in `/proc/PID/cgroup` is a service. Logins and terminals are scopes.
+fn is_of_service(groups: &str) -> bool {
+    let mut paths = groups
+        .lines()
+        .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
+    paths.any(|path| {
+        let mut kinds = path.rsplit('/').filter_map(|name| Some(name.rsplit_once('.')?.1));
+        kinds.find(|kind| matches!(*kind, "service" | "scope")) == Some("service")
+    })
+}
+
 /// This control group's memory limit; `None` if it has none or it is unknown.
 pub(super) fn memory_max() -> Option<u64> {
     let text = fs::read_to_string(own().ok()?.join("memory.max")).ok()?;
@@ -74,4 +95,21 @@ fn own() -> io::Result<PathBuf> {
     let places = MOUNTS.map(|mount| Path::new(mount).join(path));
     let found = places.into_iter().find(|place| place.join("cgroup.procs").exists());
     found.ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_innermost_unit_says_whether_this_is_a_service() {
+        assert!(is_of_service(
+            "0::/system.slice/system-zhit.slice/zhit-serve@a.service/payload\n"
+        ));
+        assert!(is_of_service("1:name=systemd:/system.slice/a.service\n0::/\n"));
+        assert!(!is_of_service(
+            "0::/user.slice/user@1000.service/app.slice/vte-spawn-1.scope\n"
+        ));
+        assert!(!is_of_service("4:memory:/user.slice/user@1000.service\n0::/\n"));
+    }
 }

@@ -11,10 +11,7 @@ use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
     vec![
-        test(
-            &["gdb", "core files"],
-            a_crashed_server_leaves_a_report_about_its_threads_and_hits,
-        ),
+        test(&["gdb"], a_crashed_server_leaves_a_report_about_its_threads_and_hits),
         test(
             &["gdb", "core files"],
             a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file,
@@ -34,7 +31,7 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     assert!(over.text.contains("has ended (signal 6)"), "{over:?}");
     let report = report_in(&over.text);
     assert_eq!(report_in(&other.over().text), report);
-    let text = wait_for_text(&report, "\n    ^ crashed here");
+    let text = wait_for_text(&report, "The thread that crashed:");
     let (above, _) = text.split_once("\n    ^ crashed here").expect("a mark");
     assert!(
         above
@@ -97,10 +94,7 @@ fn the_stacks_of_a_hung_server_are_read_before_it_is_killed() {
         .worker()
         .wait_for_stderr(&format!("the server (pid {pid}) has ended"));
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
-    let text = fs::read_to_string(report).expect("a report");
+    let text = wait_for_text(&report, "in call (");
     assert!(text.contains("hangs\nSlot w1/1 runs request 1 of Hit"), "{text}");
-    // On a busy machine, gdb may time out.
-    let is_read = text.contains("in call (") || text.contains("gdb took longer than 10s");
-    assert!(is_read, "{text}");
     stop(site);
 }

@@ -22,11 +22,12 @@ pub(super) fn put_outermost_first(output: String) -> String {
     };
     let number = |line: &str| line.strip_prefix('#')?.split(' ').next()?.parse::<u64>().ok();
     let frames_of = |stack| {
+        // If a stack was too large for its snapshot, gdb's remark shows that these frames are not the outermost.
         str::lines(stack)
-            .filter(|line| number(line).is_some())
+            .filter(|line| number(line).is_some() || line.starts_with("Backtrace stopped"))
             .collect::<Vec<_>>()
     };
-    let depth = |frames: &Vec<&str>| frames.last().and_then(|line| number(line));
+    let depth = |frames: &Vec<&str>| frames.iter().rev().find_map(|line| number(line));
     match outermost.split("\n\n").map(frames_of).max_by_key(depth) {
         Some(frames) if !frames.is_empty() => {
             let frames = frames.join("\n");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zhit_core::protocol::SlotId;
+use serde::{Deserialize, Serialize};
 
 /// Where a process hangs.
 #[derive(Debug, Default)]
@@ -14,9 +14,10 @@ pub(crate) struct Hang {
 }
 
 /// The thread that serves a hung Hit. The two debuggers identify it differently.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HungThread {
-    pub(crate) slot: SlotId,
+    /// The name of its slot.
+    pub(crate) slot: String,
     /// Its `pthread_t`, which gdb shows; 0 if unknown.
     pub(crate) address: u64,
     /// The kernel's id for it, which both show.

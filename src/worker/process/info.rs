@@ -11,7 +11,7 @@ use super::debugger::Debugger;
 use super::hang::Hang;
 use super::last_output::{OutputUser, SharedLastOutput};
 use super::memory::LoanMemory;
-use crate::os::{clock, start_ticks};
+use crate::os::{Snapshot, clock, start_ticks};
 use crate::runtime::state::ServedHit;
 use crate::sync;
 use crate::worker::handler::MemoryGuard;
@@ -21,7 +21,7 @@ pub(crate) struct ProcessInfo {
     pub(crate) start_ticks: u64,
     /// Whether it runs in a sandbox. If so, zhit does not trust its account of what it ran.
     pub(crate) is_sandboxed: bool,
-    /// Unset with `--no-live-stacks`, and in a sandbox, where no debugger can read a process.
+    /// Whether it is held at a crash. Unset with `--no-live-stacks`, and in a sandbox.
     pub(crate) has_live_stacks: bool,
     pub(crate) debugger: Debugger,
     /// The shared memory for lent connections, which shows which requests are running.
@@ -43,12 +43,12 @@ pub(crate) struct ProcessInfo {
     pub(crate) is_killed_for_client: AtomicBool,
     /// Set once a Hit has reported its crash to the worker's health.
     pub(crate) is_crash_counted: AtomicBool,
-    /// The deadline for reading its stacks, or the time when the last read finished.
+    /// The deadline for the snapshot of its hang, or the time when the last one was finished.
     read_until: Mutex<Option<Moment>>,
     /// Set once the supervisor has found a Python server in its crash.
     pub(crate) python_crash: OnceLock<Crash>,
-    /// The stacks that were read while it was stopped before its end, or why that failed.
-    pub(crate) live_stacks: OnceLock<Result<String, String>>,
+    /// The snapshot that was taken just before its end, or why that failed. Its report takes it away.
+    snapshot: Mutex<Option<Result<Snapshot, String>>>,
     /// Its exit status, and a description for messages.
     pub(crate) end: OnceLock<(Status, String)>,
 }
@@ -73,13 +73,13 @@ impl ProcessInfo {
             is_crash_counted: AtomicBool::new(false),
             read_until: Mutex::default(),
             python_crash: OnceLock::new(),
-            live_stacks: OnceLock::new(),
+            snapshot: Mutex::default(),
             end: OnceLock::new(),
         }
     }
 
-    /// Whether the report about this process's hang is still missing its stacks. Landlock prevents a debugger in
-    /// another sandbox from reading a running process, so the stacks must come from the core file.
+    /// Whether the report about this process's hang is still missing its stacks. The worker reads no memory that
+    /// a sandbox controls, so the stacks must come from the core file.
     pub(crate) fn owes_stacks(&self) -> bool {
         self.is_sandboxed && self.read_until().is_some()
     }
@@ -126,12 +126,15 @@ impl ProcessInfo {
         sync::lock(&self.hang)
     }
 
+    pub(crate) fn snapshot(&self) -> MutexGuard<'_, Option<Result<Snapshot, String>>> {
+        sync::lock(&self.snapshot)
+    }
+
     pub(crate) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {
         sync::lock(&self.read_until)
     }
 
-    /// Whether zhit's own debugger is reading the process's stacks. The process must not be terminated until that is
-    /// done.
+    /// Whether zhit is taking the snapshot of a hang. The process must not be terminated until that is done.
     pub(crate) fn is_being_read(&self) -> bool {
         self.read_until().is_some_and(|until| clock::now() < until)
     }

@@ -143,7 +143,6 @@ impl LoanMemory {
             instruction: word(4),
             is_overflow: word(5) != 0,
             is_secret: word(6) != 0,
-            is_in_python: false,
         })
     }
 

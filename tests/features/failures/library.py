@@ -15,10 +15,10 @@ SOURCE = r"""
 #include <sys/mman.h>
 
 static void never_returns(void) { for (;;) pause(); }
-static void *without_dump(size_t size) {
-    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    madvise(memory, size, MADV_DONTDUMP);
-    return memory;
+static char *without_dump(const char *text) {
+    char *memory = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    madvise(memory, 4096, MADV_DONTDUMP);
+    return strcpy(memory, text);
 }
 static void cannot_save(int signal) { _exit(3); }
 static void merely_waits(zhit_hit *hit) { while (!zhit_cancelled(hit)) poll(0, 0, 10); }
@@ -29,6 +29,7 @@ static void overruns_buffer(void) { char buffer[8]; for (volatile char *at = buf
 static void fails_check(void) { raise(SIGTRAP); }
 static void *overflows(void *unused) { recurses(""); return NULL; }
 static void keeps_secret(int pin) { abort(); }
+static void renders(const char *path, const char *key) { abort(); }
 
 /* Tries to reply as soon as another thread announces its crash (zhit_crash_.number), and blocks the signal. */
 static void outlives_crash(zhit_hit *hit) {
@@ -53,8 +54,8 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "hang")) never_returns();
     if (!strcmp(request, "wait")) merely_waits(hit);
     if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
-    if (!strcmp(request, "huge")) memset(malloc(520 << 20), 1, 520 << 20);
-    if (!strcmp(request, "cache")) memset(without_dump(520 << 20), 1, 520 << 20);
+    if (!strcmp(request, "hide")) prctl(PR_SET_DUMPABLE, 0);
+    if (!strcmp(request, "render")) renders(strdup("/orders/42"), without_dump("the key"));
     if (!strcmp(request, "lose")) must_lose_change = 1;
     if (!strcmp(request, "null")) dereferences_null();
     if (!strcmp(request, "recurse")) recurses("");
@@ -74,6 +75,23 @@ int main(void) {
     zhit_server server = {.size = sizeof server, .call = call};
     if (getenv("CANNOT_SAVE")) signal(SIGTERM, cannot_save);
     return zhit_serve(&server, NULL);
+}
+"""
+
+
+# Runs a command under a filter that kills whoever calls ptrace, as systemd's SystemCallFilter= does.
+WITHOUT_PTRACE = r"""
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int main(int count, char **words) {
+    struct sock_filter rules[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0), BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_ptrace, 0, 1),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+    struct sock_fprog filter = {4, rules};
+    return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) || execvp(words[1], words + 1);
 }
 """
 

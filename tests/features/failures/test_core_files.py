@@ -1,4 +1,4 @@
-"""zhit gets its stacks from core files where it can, and leaves none of them behind."""
+"""zhit needs core files only where it has no snapshot, and leaves none of them behind."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ import fixtures
 import pytest
 from support import ROOT, Site
 
-from .library import ask, loss, report, server, with_default_core_limit, without_core_files
+from .library import WITHOUT_PTRACE, ask, loss, report, server, with_default_core_limit
 
 pytestmark = pytest.mark.needs("cc", "gdb", "core files")
 
 FROM_CORE_FILE = "Program terminated with signal SIGSEGV"
+FROM_SNAPSHOT = "The thread that crashed:"
 
 IN_PYTHON = """
 import ctypes, os, zhit
@@ -65,7 +66,17 @@ def test_neither_a_server_nor_its_child_leaves_a_core_file(site: Site) -> None:
     error = loss(address, "null")
     assert core_files(site) == []
     text = report(site, error, "dereferences_null")
-    assert FROM_CORE_FILE in text and "Core file" not in text, text
+    assert FROM_SNAPSHOT in text and "Core file" not in text, text
+
+
+def test_without_ptrace_the_stacks_come_from_a_temporary_core_file(site: Site) -> None:
+    filtered = fixtures.c(WITHOUT_PTRACE, "-w", name="without_ptrace.c")
+    site.start(filtered, "zhit", "worker", "--server", "--", server(), preexec_fn=with_default_core_limit)
+    address = site.listener("--wait", "60s")
+    error = loss(address, "null")
+    assert core_files(site) == [] and ask(address, "pid").isdigit()
+    text = report(site, error, "dereferences_null")
+    assert FROM_CORE_FILE in text and "^ crashed here" in text and "zhit_on_crash_" not in text, text
 
 
 def test_a_core_file_that_the_user_has_enabled_stays(site: Site) -> None:
@@ -79,29 +90,20 @@ def test_a_crash_that_is_not_held_says_how_to_get_stacks(site: Site) -> None:
     assert core_files(site) == []
 
 
-@pytest.mark.parametrize("limit", [with_default_core_limit, without_core_files])
-def test_stacks_have_names_after_a_new_program_was_installed(site: Site, limit: Callable[[], None]) -> None:
+def test_stacks_have_names_after_a_new_program_was_installed(site: Site) -> None:
     program = site.folder / "program"
     shutil.copy(server(), program)
-    address = serve(site, "--", program, limit=limit)
+    address = serve(site, "--", program)
     ask(address, "pid")
     site.run("install", str(shutil.which("false")), program)
     report(site, loss(address, "null"), "dereferences_null")
 
 
-@pytest.mark.parametrize(
-    ("limit", "flags", "label"),
-    [
-        (with_default_core_limit, (), FROM_CORE_FILE),
-        (with_default_core_limit, ("--preload",), FROM_CORE_FILE),
-        (without_core_files, (), "The thread that crashed:"),
-    ],
-    ids=["core-file", "copy", "live"],
-)
-def test_a_python_crash_has_both_stacks(site: Site, limit: Callable[[], None], flags: tuple[str, ...], label: str) -> None:
-    error = loss(serve(site, *flags, "--", sys.executable, "-c", IN_PYTHON, limit=limit), "crash")
+@pytest.mark.parametrize("flags", [(), ("--preload",)], ids=["started", "copy"])
+def test_a_python_crash_has_both_stacks(site: Site, flags: tuple[str, ...]) -> None:
+    error = loss(serve(site, *flags, "--", sys.executable, "-c", IN_PYTHON), "crash")
     assert "SIGSEGV" in error and core_files(site) == []
-    text = report(site, error, label)
+    text = report(site, error, FROM_SNAPSHOT)
     assert "in crashes_natively" in text and re.search(r"^#\d.*strlen", text, re.MULTILINE), text
     assert "in crashes_natively" in site.log("worker")
 
@@ -118,5 +120,5 @@ def test_a_crash_in_a_python_setup_is_held(site: Site) -> None:
     address = serve(site, "--", sys.executable, "-c", IN_PYTHON)
     site.write("broken", "")
     site.run("zhit", "reload", code=None)
-    report(site, site.log("worker"), FROM_CORE_FILE)
+    report(site, site.log("worker"), FROM_SNAPSHOT)
     assert ask(address, "pid").isdigit()

@@ -1,13 +1,15 @@
-"""A report has its stacks even if the server leaves no usable core file."""
+"""A report gets its stacks from a snapshot, after the server has died and even after zhit has exited."""
 
 from __future__ import annotations
 
+import os
 import re
 import resource
 import shutil
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from support import Site, eventually
@@ -80,9 +82,40 @@ def test_arguments_are_omitted_if_core_files_are_forbidden(site: Site) -> None:
 
 
 @pytest.mark.needs("core files")
-def test_a_usable_core_file_is_preferred(site: Site) -> None:
-    text = report(site, loss(serve(site, limit=with_default_core_limit), "null"), "^ crashed here")
-    assert "Program terminated with signal SIGSEGV" in text and CRASHED not in text and "zhit_on_crash_" not in text, text
+def test_a_report_shows_strings_and_thread_names_but_no_excluded_memory(site: Site) -> None:
+    text = report(site, loss(serve(site, limit=with_default_core_limit), "render"), CRASHED)
+    assert '"/orders/42"' in text and '"w1/1"):' in text and "the key" not in text, text
+
+
+@pytest.mark.needs("core files")
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can read a server that hides its memory")
+def test_a_hung_server_shows_values_unless_it_hides_its_memory(site: Site) -> None:
+    address = serve(site, "--processes", "1", limit=with_default_core_limit)
+    assert "call (state=0x0" in hang(site, HUNG)
+    pid = int(ask(address, "hide"))
+    site.run("zhit", "client", "--timeout", "1s", "hang", code=124)
+    named = eventually("the log names a second report", lambda: re.search(rf"see the report \S+-{pid}\.\S+ on ", site.log("worker")))
+    assert "call (state=..." in report(site, named[0], HUNG)
+
+
+def test_neither_the_successor_nor_the_exit_waits_for_the_debugger(site: Site) -> None:
+    os.mkfifo(gate := site.folder / "gate")
+    path = with_gdb(site, f"echo $PPID >{site.folder}/reader; read go <{gate}; echo '#0 frame'")
+    words = ("zhit", "worker", "--server", "--", server())
+    worker = site.start(*words, env={"PATH": f"{path}:{site.env['PATH']}"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    address = site.listener("--wait", "60s")
+    error = loss(address, "null")
+    assert ask(address, "pid").isdigit()
+    report(site, error, "zhit is reading the stacks")
+    noted = site.folder / "reader"
+    reader = Path("/proc", eventually("the debugger runs", lambda: noted.exists() and noted.read_text().strip()))
+    worker.terminate()
+    worker.communicate()  # This returns only once every process has closed the pipe.
+    inherited = [os.readlink(reader / "fd" / number) for number in "0123"]
+    assert inherited[0] == "/memfd:zhit-snapshot (deleted)"
+    assert not any(file.readlink().name.startswith(("pipe:", "socket:")) for file in (reader / "fd").iterdir())
+    gate.write_text("go\n")
+    assert "zhit is reading" not in report(site, error, "#0 frame")
 
 
 def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
@@ -98,42 +131,15 @@ def test_a_server_dies_of_its_signal_even_if_the_handler_is_entered_again(site: 
     assert "has ended (signal 11)" in loss(address, "lose", "null")
 
 
-def test_a_deadline_that_passes_during_the_hold_does_not_hide_the_crash(site: Site) -> None:
-    # The debugger starts after the request, so it outlasts the deadline.
-    serve(site, "--processes", "1", path=with_gdb(site, "sleep 3; echo '#0 frame'"))
-    client = site.start("zhit", "client", "--timeout", "2s", "null", stderr=subprocess.PIPE)
-    error = client.communicate()[1]
-    assert client.returncode == 6 and "SIGSEGV" in str(error) and "debugger" not in str(error), error
-
-
 def test_a_debugger_that_prints_no_frame_has_failed(site: Site) -> None:
-    address = serve(site, path=with_gdb(site, "echo 'ptrace: Operation not permitted.'"))
-    report(site, loss(address, "null"), 'Stacks are missing: gdb printed no frame ("ptrace: Operation not permitted.")')
+    address = serve(site, path=with_gdb(site, "echo 'not a core dump'"))
+    report(site, loss(address, "null"), 'Stacks are missing: gdb printed no frame ("not a core dump")')
 
 
-def test_a_hung_server_is_read_before_it_is_aborted(site: Site) -> None:
-    serve(site, "--processes", "1")
+@pytest.mark.parametrize("flags", [(), ("--no-live-stacks",)], ids=["default", "no-live-stacks"])
+def test_a_hung_server_is_read_before_it_is_aborted(site: Site, flags: tuple[str, ...]) -> None:
+    serve(site, *flags, "--processes", "1")
     assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
-
-
-def test_without_live_stacks_a_hung_server_is_not_read_if_core_files_are_forbidden(site: Site) -> None:
-    serve(site, "--no-live-stacks", "--processes", "1")
-    assert ADVICE in hang(site, "Stacks are missing: core files are forbidden")
-
-
-@pytest.mark.needs("core files")
-def test_without_live_stacks_a_hung_server_is_read_if_it_exceeds_the_limit_of_zhit(site: Site) -> None:
-    ask(serve(site, "--no-live-stacks", "--processes", "1", limit=with_default_core_limit), "huge")
-    assert "never_returns" in first_stack(hang(site, HUNG), HUNG)
-    assert not list(site.folder.glob("core*"))
-
-
-@pytest.mark.needs("core files")
-def test_a_large_hung_server_gets_a_core_file_if_that_is_small(site: Site) -> None:
-    ask(serve(site, "--processes", "1", limit=with_default_core_limit), "cache")
-    text = hang(site, HUNG)
-    assert "never_returns" in first_stack(text, HUNG) and "Program terminated with signal" in text, text
-    assert not list(site.folder.glob("core*"))
 
 
 def test_a_trap_is_held_and_still_ends_the_server(site: Site) -> None:
@@ -145,10 +151,9 @@ def test_a_missed_crash_lists_an_overflow_among_its_causes(site: Site) -> None:
     report(site, loss(serve(site), "thread"), "a stack overflow on a thread that the library started")
 
 
-@pytest.mark.parametrize("limit", [without_core_files, pytest.param(with_default_core_limit, marks=pytest.mark.needs("core files"))])
-def test_the_report_of_an_overflow_shows_the_calling_code(site: Site, limit: Callable[[], None]) -> None:
+def test_the_report_of_an_overflow_shows_the_calling_code(site: Site) -> None:
     def with_small_stack() -> None:
-        limit()
+        without_core_files()
         resource.setrlimit(resource.RLIMIT_STACK, (1 << 20, 1 << 20))
 
     label = "The outermost frames of the stack that overflowed:\n"

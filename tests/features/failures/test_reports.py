@@ -10,7 +10,7 @@ from support import ROOT, Site, eventually
 
 from .library import report, server, with_default_core_limit
 
-pytestmark = pytest.mark.needs("cc", "core files")
+pytestmark = pytest.mark.needs("cc")
 
 IN_PYTHON = "import signal, zhit; zhit.serve(lambda: None, lambda state, request: signal.pause())"
 LABEL = "The hung thread of slot w1/"
@@ -31,7 +31,7 @@ def check_hung_stack(site: Site, function: str = "never_returns") -> None:
 
 
 @pytest.mark.parametrize("debugger", [pytest.param(name, marks=pytest.mark.needs(name)) for name in ("gdb", "eu-stack")])
-def test_the_core_file_of_a_process_with_one_slot(site: Site, debugger: str) -> None:
+def test_a_process_with_one_slot(site: Site, debugger: str) -> None:
     site.worker("--processes", "1", "--server", "--", server(), env=with_only(site, debugger), preexec_fn=with_default_core_limit)
     site.run("zhit", "client", "--timeout", "1s", "hang", code=None)
     check_hung_stack(site)

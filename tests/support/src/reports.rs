@@ -48,9 +48,11 @@ pub fn wait_for_text(report: &PathBuf, expected: &str) -> String {
     })
 }
 
-/// Stops the host once gdb has finished collecting the stacks for its reports.
+/// Stops the host once its reports have their stacks.
 pub fn stop(site: SocketHost) {
-    let has_gdb = || site.host.commands().iter().any(|command| command.starts_with("gdb "));
-    eventually("the end of gdb", || (!has_gdb()).then_some(()));
+    let is_reading = |command: &String| command.starts_with("gdb ") || command.contains("--read-stacks");
+    eventually("the stacks", || {
+        (!site.host.commands().iter().any(is_reading)).then_some(())
+    });
     site.stop();
 }

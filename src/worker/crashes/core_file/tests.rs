@@ -50,10 +50,9 @@ impl Bench {
         fs::write(self.dir.path().join(name), [&file, name.as_bytes()].concat()).unwrap();
     }
 
-    /// A server with this much memory, and the limit with which it started.
-    fn dying<'a>(&'a self, pid: u32, allowance: &'a mut Allowance, bytes: u64) -> Dying<'a> {
+    /// A server with the limit with which it started.
+    fn dying<'a>(&'a self, pid: u32, allowance: &'a mut Allowance) -> Dying<'a> {
         let dump = Some(Dump {
-            bytes,
             limit: allowance.limit.current.unwrap_or(u64::MAX),
             hard_limit: u64::MAX,
             is_forbidden: false,
@@ -64,19 +63,19 @@ impl Bench {
             allowance,
             dump,
             is_forbidden: false,
-            has_debugger: true,
+            has_debugger: || true,
         }
     }
 
     /// Starts a server and holds it. Returns whether its core file is expected, and what was decided about it.
-    fn hold(&self, pid: u32, bytes: u64) -> (bool, Allowance) {
+    fn hold(&self, pid: u32) -> (bool, Allowance) {
         let mut allowance = self.start();
-        let is_expected = (self.files).expect_on(&self.system, &mut self.dying(pid, &mut allowance, bytes), |_| true);
+        let is_expected = (self.files).expect_on(&self.system, &mut self.dying(pid, &mut allowance), |_| true);
         (is_expected, allowance)
     }
 
-    fn expects(&self, pid: u32, bytes: u64) -> bool {
-        self.hold(pid, bytes).0
+    fn expects(&self, pid: u32) -> bool {
+        self.hold(pid).0
     }
 
     fn collect(&self, pid: u32, allowance: &Allowance, has_core_file: bool) -> Result<CoreFile, String> {
@@ -92,7 +91,7 @@ impl Bench {
     }
 
     fn crash(&self, pid: u32, name: &str) -> Result<CoreFile, String> {
-        let (_, allowance) = self.hold(pid, 0);
+        let (_, allowance) = self.hold(pid);
         self.dump_of(pid, name);
         self.collect(pid, &allowance, true)
     }
@@ -123,12 +122,12 @@ fn the_limit_is_raised_from_the_start_only_if_every_file_has_an_owner() {
 
 #[test]
 fn a_dying_server_gets_a_limit_only_if_a_debugger_can_read_its_file() {
-    for (has_debugger, expected) in [(true, Some(CORE_BYTES_MAX)), (false, None)] {
+    for (has_debugger, expected) in [((|| true) as fn() -> bool, Some(CORE_BYTES_MAX)), (|| false, None)] {
         let (bench, mut raised) = (Bench::debian_13(), None);
         let mut allowance = bench.start();
         let mut dying = Dying {
             has_debugger,
-            ..bench.dying(7, &mut allowance, 0)
+            ..bench.dying(7, &mut allowance)
         };
         bench.files.expect_on(&bench.system, &mut dying, |limit| {
             raised = limit.current;
@@ -153,7 +152,7 @@ fn a_file_that_zhit_enabled_is_open_and_removed_but_those_of_other_processes_sta
 fn zhit_enables_no_file_that_would_replace_an_earlier_one() {
     let bench = Bench::new("core", false, Some(0));
     bench.dump("core");
-    let (is_expected, allowance) = bench.hold(7, 0);
+    let (is_expected, allowance) = bench.hold(7);
     assert!(
         !is_expected
             && bench
@@ -181,7 +180,7 @@ fn the_file_of_an_earlier_process_with_the_same_pid_stays() {
     let file = File::open(bench.dir.path().join("core.7")).unwrap();
     file.set_modified(clock::system_time() - 2 * AGE_MAX).unwrap();
     for has_core_file in [true, false] {
-        let why = bench.collect(7, &bench.hold(7, 0).1, has_core_file).unwrap_err();
+        let why = bench.collect(7, &bench.hold(7).1, has_core_file).unwrap_err();
         assert!(why.contains("left no core file"), "{why}");
     }
     assert_eq!(bench.names(), ["core.7"]);
@@ -191,7 +190,7 @@ fn the_file_of_an_earlier_process_with_the_same_pid_stays() {
 fn an_unfinished_core_file_is_deleted() {
     for (uses_pid, name) in [(true, "core.7"), (false, "core")] {
         let bench = Bench::new("core", uses_pid, Some(0));
-        let (_, allowance) = bench.hold(7, 0);
+        let (_, allowance) = bench.hold(7);
         bench.dump_of(7, name);
         let why = bench.collect(7, &allowance, false).unwrap_err();
         assert!(why.contains("could not finish"), "{why}");
@@ -217,7 +216,7 @@ fn with_a_limit_from_outside_every_file_stays() {
 #[test]
 fn unpredictable_names_disable_core_files() {
     let bench = Bench::new("core.%e.%t", false, Some(0));
-    let (is_expected, allowance) = bench.hold(7, 0);
+    let (is_expected, allowance) = bench.hold(7);
     assert!(!is_expected && !allowance.is_enabled_by_zhit);
     assert!(
         bench
@@ -245,7 +244,7 @@ fn a_program_that_keeps_core_files_is_named() {
 fn a_file_with_a_shared_name_counts_only_if_it_holds_the_pid() {
     for (pattern, name, limit) in [("core", "core", Some(0)), ("core.%e", "core.shop", None)] {
         let bench = Bench::new(pattern, false, limit);
-        let (_, allowance) = bench.hold(7, 0);
+        let (_, allowance) = bench.hold(7);
         bench.dump_of(8, name);
         for has_core_file in [true, false] {
             assert_eq!(bench.collect(7, &allowance, has_core_file).unwrap_err(), REPLACED);
@@ -263,7 +262,7 @@ fn a_file_with_a_shared_name_counts_only_if_it_holds_the_pid() {
 fn a_stopped_server_waits_if_its_file_would_replace_one_that_is_needed() {
     let (bench, own) = (Bench::new("core", false, None), std::process::id());
     let waits = |pid| bench.files.would_replace_other_on(&bench.system, pid, &bench.start());
-    assert!(bench.expects(own, 0));
+    assert!(bench.expects(own));
     assert!(waits(7) && !waits(own));
     let reading = bench.crash(own, "core").unwrap();
     assert!(waits(7));
@@ -272,43 +271,14 @@ fn a_stopped_server_waits_if_its_file_would_replace_one_that_is_needed() {
 }
 
 #[test]
-fn a_core_file_is_expected_only_if_zhit_can_read_all_of_it_at_once() {
+fn a_core_file_is_expected_only_if_zhit_can_read_it_at_once() {
     let own = std::process::id();
-    assert!(!Bench::new("|/usr/share/apport/apport", false, Some(0)).expects(own, 0));
-    assert!(!Bench::new("missing/core", false, Some(0)).expects(own, 0));
+    assert!(!Bench::new("|/usr/share/apport/apport", false, Some(0)).expects(own));
     let bench = Bench::debian_13();
-    assert!(!bench.expects(own, CORE_BYTES_MAX));
-    assert!(bench.expects(own, 0));
-    assert!(!bench.expects(7, 0), "another file is being written");
+    assert!(bench.expects(own));
+    assert!(!bench.expects(7), "another file is being written");
     let reading = bench.crash(own, &format!("core.{own}")).unwrap();
-    assert!(!bench.expects(7, 0), "another file is being read");
+    assert!(!bench.expects(7), "another file is being read");
     drop(reading);
-    assert!(bench.expects(7, 0));
-}
-
-#[test]
-fn after_a_failed_core_file_the_next_good_one_restores_trust() {
-    let bench = Bench::debian_13();
-    let (is_expected, allowance) = bench.hold(7, 0);
-    assert!(is_expected);
-    bench.collect(7, &allowance, false).unwrap_err();
-    assert!(!bench.expects(8, 0));
-    bench.crash(8, "core.8").unwrap();
-    assert!(bench.expects(9, 0));
-}
-
-#[test]
-fn only_the_limit_that_zhit_has_set_counts_as_its_own() {
-    let exceeds = |limit, bytes, is_forbidden| {
-        let bench = Bench::new("core", false, limit);
-        Dying {
-            is_forbidden,
-            ..bench.dying(7, &mut bench.start(), bytes)
-        }
-        .exceeds_limit_of_zhit()
-    };
-    assert!(exceeds(Some(0), CORE_BYTES_MAX, false));
-    assert!(!exceeds(Some(0), CORE_BYTES_MAX - OVERHEAD_BYTES - 1, false));
-    assert!(!exceeds(Some(0), CORE_BYTES_MAX, true));
-    assert!(!exceeds(Some(CORE_BYTES_MAX), CORE_BYTES_MAX, false));
+    assert!(bench.expects(7));
 }

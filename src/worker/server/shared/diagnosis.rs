@@ -35,7 +35,7 @@ pub(crate) struct Diagnosis {
 
 impl Diagnosis {
     /// Begins the report about the hung process, and returns its path. Call this without the lock.
-    pub(crate) fn read_stacks(&self, reports: &Arc<CrashReports>) -> Option<PathBuf> {
+    pub(crate) fn read_stacks(&self, reports: &CrashReports) -> Option<PathBuf> {
         reports.on_hang(self.process.as_ref()?)
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps a crashed or hung process stopped while a debugger reads its stacks, and then ends it, as
+//! Keeps a crashed or hung process stopped for its snapshot, and then ends it, as
 //! [`zhit_core::stack_reading`] decides.
 
 use std::io;
@@ -40,7 +40,7 @@ impl Facts for Observed<'_> {
     }
 
     fn is_read(&self) -> bool {
-        self.info.live_stacks.get().is_some()
+        self.info.snapshot().is_some()
     }
 
     fn would_replace_core_file(&self) -> bool {
@@ -65,49 +65,33 @@ pub(super) fn observe(process: &mut SupervisedProcess, reports: &CrashReports, n
         ending: process.ending,
         reports,
     };
-    if let Some(action) = process.stack_reading.observe(now, &observed) {
-        perform(action, process, reports, now);
+    match process.stack_reading.observe(now, &observed) {
+        Some(Action::BeginReading) => begin(process, reports, now),
+        Some(Action::LetDie(crash)) => let_die(process, crash, reports),
+        Some(Action::Kill) => process.leader.signal(Signal::KILL),
+        None => {}
     }
 }
 
-/// Stops a crashed or hung process and begins to read its stacks, or else lets it end with a core file.
+/// Stops a crashed or hung process, and begins its snapshot.
 pub(super) fn begin(process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
-    let info = &process.info;
-    process.program.update(info.pid);
-    let stop = || {
-        info.debugger.ignore();
-        process.leader.signal_leader(Signal::STOP);
-    };
-    if reports.read_live_stacks(info, &mut process.program, stop) {
-        process.stack_reading.on_debugger_started(now);
-    } else {
-        let action = process.stack_reading.on_left_to_core_file(now);
-        perform(action, process, reports, now);
-    }
+    process.program.update(process.info.pid);
+    process.info.debugger.ignore();
+    process.leader.signal_leader(Signal::STOP);
+    reports.begin_snapshot(&process.info, &mut process.program);
+    process.stack_reading.on_snapshot_begun(now);
 }
 
-fn perform(action: Action, process: &mut SupervisedProcess, reports: &CrashReports, now: Moment) {
-    match action {
-        Action::BeginReading => begin(process, reports, now),
-        Action::Continue => resume(process),
-        Action::Abort => process.leader.abort(),
-        Action::LetDie(crash) => let_die(process, crash),
-        Action::Kill => process.leader.signal(Signal::KILL),
-    }
-}
-
-fn let_die(process: &mut SupervisedProcess, crash: Option<FatalSignal>) {
+fn let_die(process: &mut SupervisedProcess, crash: Option<FatalSignal>, reports: &CrashReports) {
+    let has_core_file = reports.settle_core_file(&process.info, &mut process.program);
     let Some(crash) = crash else {
         return process.leader.abort();
     };
-    // Python has no handler that parks a thread, so the signal would end the process before its traceback.
-    if process.info.python_crash.get().is_none() {
+    // The handler of `zhit.h` parks each thread that gets the signal, so that no other Hit goes on in a corrupted
+    // process. But a core file should show where the threads were, and Python would die before its traceback.
+    if !has_core_file && process.info.python_crash.get().is_none() {
         signal_other_threads(process.info.pid, crash.thread_id, crash.number);
     }
-    resume(process);
-}
-
-fn resume(process: &mut SupervisedProcess) {
     process.release_traceback();
     process.leader.signal_leader(Signal::CONT);
 }

@@ -100,7 +100,6 @@ impl TracebackPipe {
             instruction: 0,
             is_overflow: false,
             is_secret: false,
-            is_in_python: true,
         })
     }
 
