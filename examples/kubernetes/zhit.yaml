@@ -40,7 +40,7 @@ spec:
         - name: worker
           image: zhit                # kustomization.yaml says where it is
           command: [zhit, worker, --pool, pages]
-          workingDir: /var/lib/zhit  # a server that crashes writes its core file here
+          workingDir: /var/lib/zhit  # if core files are enabled, a server that crashes writes one here
           env:
             - {name: ZHIT_LAYOUT, value: /etc/zhit/layout.yaml}
             - {name: ZHIT_KEY, value: /etc/zhit-key/key}

@@ -92,7 +92,7 @@ pub struct SpawnOptions {
     /// Two words into which the child writes its group and start time before exec, so that its processes can be found
     /// even if this process dies immediately (rule L21).
     pub group_record: Option<MappedWords>,
-    /// Whether debuggers started by this process may inspect the child, which Ubuntu forbids by default
+    /// Whether a tracer that this process starts may inspect the child, which Ubuntu forbids by default
     /// (`ptrace_scope`). The permission extends to every other process that this one starts.
     pub allows_debuggers: bool,
     /// The child's size limit for core files.
@@ -100,6 +100,8 @@ pub struct SpawnOptions {
     /// Whether to restore SIGINT's default action even if this process ignores it, as it does after `zhit worker &` in
     /// a script.
     pub resets_sigint: bool,
+    /// Whether the child gets a session of its own, and outlives this process.
+    pub is_detached: bool,
 }
 
 impl SpawnOptions {
@@ -113,6 +115,7 @@ impl SpawnOptions {
             allows_debuggers: false,
             core_files: None,
             resets_sigint: false,
+            is_detached: false,
         }
     }
 }
@@ -123,7 +126,8 @@ fn numeric_variable(command: &Command, wanted: &str) -> Option<i32> {
     value?.to_str()?.parse().ok()
 }
 
-/// Starts the leader of a new process group. The kernel kills this leader (SIGKILL) when the calling *thread* ends.
+/// Starts the leader of a new process group. Unless it is detached, the kernel kills this leader (SIGKILL) when the
+/// calling *thread* ends.
 ///
 /// Only the program, arguments, environment and directory of `command` are used. If it sets `LISTEN_FDS`, `LISTEN_PID`
 /// is added. If it sets `ZHIT_SLOTS`, the limit on open files is raised to suit that many slots.
@@ -158,7 +162,12 @@ pub fn start_leader(
         if let Some(number) = spawn_options.directory_fd {
             open_working_directory(number)?;
         }
-        setpgid(None, None)?;
+        if spawn_options.is_detached {
+            setsid()?;
+        } else {
+            setpgid(None, None)?;
+            tie(parent, Signal::KILL)?;
+        }
         if spawn_options.allows_debuggers {
             // The call fails on kernels that do not restrict ptrace in this way, which is harmless.
             let _ = set_ptracer(PTracer::ProcessID(parent));
@@ -171,7 +180,6 @@ pub fn start_leader(
             unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
         }
         restore_nohup();
-        tie(parent, Signal::KILL)?;
         keep_no_files_from(FIRST_OTHER_FD);
         restore_file_limit(file_limit);
         give_control(control.as_raw_fd())?;

@@ -1,4 +1,4 @@
-"""Reaps the keepers and the broker, which this process inherits if it is PID 1 in a container."""
+"""Reaps the keepers, the broker and the readers of crash reports, which this process inherits if it is PID 1 in a container."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from zhit._load import greenlets
 
 LOOK_SECONDS = 0.25  # How often a greenlet polls for the exit. A blocking `waitpid` would stall all other greenlets.
 
-_WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0")  # Identify them by command line.
+# Identify them by command line.
+_WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0", b"\0--read-stacks\0")
 
 _awaited: dict[int, object] = {}
 

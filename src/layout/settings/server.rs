@@ -138,16 +138,17 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("live_stacks", Change::Reload, negatable(|all| &mut all.server.live_stacks))
-            .help("Hold a crashed or hung server to get its stacks; this is the default")
+            .help("Hold a crashed server for a snapshot of its stacks; this is the default")
             .details(
-                "This can delay a crash's error and restart by about a second.",
+                "This takes a few milliseconds. Without it, the stacks of a crash need a core file. A hung server gets its snapshot \
+                 in either case.",
             )
             .negation("no-live-stacks", "Do not hold a crashed server, and install no signal handlers in C or C++"),
     ]
 }
 
 impl ServerSettings {
-    /// Whether a dying process is held, so that its stacks can be read from it or from a core file.
+    /// Whether a crashed process is held for a snapshot of its stacks.
     pub fn has_live_stacks(&self) -> bool {
         self.live_stacks.unwrap_or(true)
     }

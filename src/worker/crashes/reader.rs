@@ -88,7 +88,7 @@ fn start(order: &Order, files: Dumped, report: &File) -> io::Result<(rustix::pro
     memory.rewind()?;
     let files = [files.core, report.try_clone()?, memory.try_clone()?, files.executable];
     let mut options = SpawnOptions::of(files.map(Into::into));
-    //DETACH
+    options.is_detached = true;
     // If the debugger crashed, its core file would hold the server's data.
     options.core_files = Some(Rlimit {
         current: Some(0),

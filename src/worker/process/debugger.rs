@@ -37,7 +37,7 @@ struct DebuggerChecks {
     started: Vec<u32>,
     /// Whether the server's process is a tool, such as `gdbserver`, that debugs the processes that it has started.
     is_tool: bool,
-    /// Set once zhit's own debugger reads the dying process, which pauses no deadline.
+    /// Set once zhit takes the snapshot of the dying process, which pauses no deadline.
     is_ignored: bool,
     looked_at: Option<Moment>,
     found: Debugged,
