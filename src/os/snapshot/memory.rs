@@ -38,6 +38,9 @@ const RED_ZONE_BYTES: u64 = 128;
 /// How much of a signal stack its handlers and the kernel's frame may use.
 const HANDLER_BYTES_MAX: u64 = 64 << 10;
 
+/// No signal stack is larger. A greater "size" is some pointer.
+const SIGNAL_STACK_BYTES_MAX: u64 = 1 << 30;
+
 /// The C library's record of a thread lies this close to the thread pointer: above it on x86-64, below it on Arm.
 const THREAD_RECORD_BYTES: u64 = 2560;
 
@@ -238,7 +241,8 @@ fn find_signal_frame(words: &[u64], start: u64) -> Option<(u64, u64)> {
     (0..words.len()).rev().find_map(|index| {
         let field = |offset: usize| words.get(index + offset / 8).copied();
         let base = field(offset_of!(ucontext_t, uc_stack.ss_sp))?;
-        let stack = base..base.checked_add(field(offset_of!(ucontext_t, uc_stack.ss_size))?)?;
+        let size = field(offset_of!(ucontext_t, uc_stack.ss_size)).filter(|size| *size <= SIGNAL_STACK_BYTES_MAX)?;
+        let stack = base..base.checked_add(size)?;
         let (here, interrupted) = (start + 8 * index as u64, field(arch::SAVED_STACK_POINTER)?);
         let is_here = (1..=start + RED_ZONE_BYTES).contains(&base) && stack.contains(&here);
         let is_frame = is_here && stack.end - here <= HANDLER_BYTES_MAX && field(offset_of!(ucontext_t, uc_link))? == 0;
@@ -313,6 +317,25 @@ mod tests {
             assert_eq!(memory.stack_at(pointer, own), Some(start..own), "{pointer:x}");
         }
         assert_eq!([0, u64::MAX].map(|pointer| memory.stack_at(pointer, own)), [None, None]);
+    }
+
+    /// Two words further on, the size passes for a base, and the address in a register for a size.
+    #[test]
+    fn a_signal_frame_is_not_confused_with_its_own_registers() {
+        let (heap, size, interrupted) = (0x7f00_0000_0000, 0x4_0000, 0x7f11_0000_0000);
+        let (base, mut words) = (heap + 0xd00, vec![0; 256]);
+        let at = offset_of!(ucontext_t, uc_stack) / 8;
+        words[at..at + 5].copy_from_slice(&[base, 0, size, 0, heap]);
+        words[arch::SAVED_STACK_POINTER / 8] = interrupted;
+        assert_eq!(
+            find_signal_frame(&words, heap + size - 0xc0),
+            Some((base + size, interrupted))
+        );
+        assert_eq!(
+            find_signal_frame(&words, heap + 2 * size),
+            None,
+            "a copy on another stack"
+        );
     }
 
     /// This process stands in for the server. Its "stacks" are a buffer, in which every word points to other memory.
