@@ -8,7 +8,7 @@ import pytest
 from pools import User, wait_for_end
 from support import ROOT, equal
 
-HIDDEN = "import shutil; shutil.which = lambda *_, **__: None\n"
+HIDDEN = "import zhit.server; zhit.server._first_program = lambda _: None\n"
 PAGES = """
 import os, zhit
 for _ in range(2):

@@ -99,8 +99,8 @@ def test_an_executor_and_its_server_import_nothing_slow(site):
     source = "import json, zhit, lib\nwith zhit.Executor(1) as executor: print(json.dumps([executor.submit(lib.modules).result(), lib.modules()]))"
     bare = imported_by_python(site)
     server, page = (set(names) - bare for names in json.loads(run(site, source)))
-    equal(page & {*SLOW - {"shutil"}, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._caller.logs"}, set())
-    equal(page & {"hashlib", "zhit._keeper.life"}, set())
+    equal(page & {*SLOW, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._caller.logs"}, set())
+    equal(page & {"hashlib", "zhit._keeper.life", "zhit._keeper.service"}, set())
     equal(server & {*SLOW, "ast", "hashlib", "zhit._caller", "zhit._launch", "zhit._load.script"}, set())
 
 
@@ -110,7 +110,7 @@ def test_the_server_of_a_class_and_the_keeper_import_nothing_slow(site):
     start = site.run(sys.executable, "-c", code).strip() + "; from zhit import keeper; print(*sys.modules)"
     keeper = set(site.run(sys.executable, "-ISB", "-c", start, ROOT / "python/zhit/keeper.py").split())
     assert "zhit._keeper.loop" in keeper
-    equal(keeper & {*SLOW, "logging", "zhit.client", "zhit.server"}, set())
+    equal(keeper & {*SLOW, "typing", "logging", "zhit.client", "zhit.server"}, set())
 
 
 @pytest.mark.modes("program", "children", "gevent", "eventlet", "python39", "python314")

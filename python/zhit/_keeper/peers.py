@@ -8,7 +8,6 @@ import json
 import os
 import socket
 import struct
-from typing import Generic, TypeVar
 
 LINE_BYTES = 1 << 28  # The maximum line length. It is large because a plan may contain a pickled class.
 PIECE_BYTES = 1 << 16
@@ -19,8 +18,18 @@ REPORT_BYTES = 4 << 20  # The most that a sandboxed server may send to the keepe
 INHERITED = "inherited"  # Passed to a sandboxed server in place of the server socket's path.
 BARE_TEMPLATE = "ZHIT_BARE_TEMPLATE"  # Asks `zhit serve` for a bare template. In a server, it holds the descriptor of the offer.
 
-In = TypeVar("In")
-Out = TypeVar("Out")
+TYPE_CHECKING = False  # The keeper doesn't import `typing`.
+if TYPE_CHECKING:
+    from typing import Generic, TypeVar
+
+    In = TypeVar("In")
+    Out = TypeVar("Out")
+else:
+    In = Out = object
+
+    class Generic:
+        def __class_getitem__(cls, _):
+            return cls
 
 
 class Peer(Generic[In, Out]):

@@ -1,13 +1,20 @@
-"""Detects that a user's process has exited, even if a child of it keeps the connection open."""
+"""Detects and describes the exits of other processes."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 
+KILLED_BY_SIGSYS = (
+    "was killed by SIGSYS: the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; "
+    "allow the call that the kernel's log names, or add SystemCallErrorNumber=EPERM"
+)
+
 
 class Process:
-    """Either `descriptor` becomes readable when the process exits, or the keeper polls `has_exited`."""
+    """A user's process, whose child may keep the connection open after it exits.
+
+    Either `descriptor` becomes readable at that exit, or the keeper polls `has_exited`."""
 
     def __init__(self, pid: int) -> None:
         self._pid = pid

@@ -13,25 +13,23 @@ import subprocess
 import threading
 import time
 from collections import deque
-from typing import IO, TYPE_CHECKING, Any
 
 from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
 from zhit._keeper.peers import BARE_TEMPLATE, INHERITED, SERVER_SOCKET
+from zhit._keeper.processes import KILLED_BY_SIGSYS
 from zhit._keeper.sharing import OF_SYSTEMD
 
+TYPE_CHECKING = False  # The keeper doesn't import `typing`.
 if TYPE_CHECKING:
+    from typing import IO, Any
+
     from zhit._keeper.protocol import Plan
 
 OUTPUT_SECONDS = 5  # How long to wait for the remaining output after `zhit serve` exits.
 COMMAND_SECONDS = 10  # The timeout for short commands, such as `zhit ping` and `zhit client --close`.
 CALL_CHECK_SECONDS = 0.5  # How often to check whether the call of a dead process has ended.
 LAST_LINES = 20  # The number of output lines to include when reporting a failed start.
-
-KILLED_BY_SIGSYS = (
-    "was killed by SIGSYS: the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; "
-    "allow the call that the kernel's log names, or add SystemCallErrorNumber=EPERM"
-)
 
 # A server's subprocess inherits these variables. They describe the outer pool, not one that the subprocess starts.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
