@@ -131,11 +131,11 @@ def test_a_killed_template_is_replaced_silently(site):
 def test_a_reload_starts_a_new_template_and_an_edit_a_new_pool(site):
     library = "import os, probe\nclass Probe(probe.Probe): version = {}"
     site.write("library.py", library.format(1))
-    arguments = "'library:Probe', processes=1, pool='named'"
+    arguments = "'library:Probe', processes=1"
     user = User(site, arguments)
     templates = [template_of(user)]
     site.write("library.py", library.format(20))
-    site.run("zhit", "reload", "--pool", "named")
+    os.kill(user(), signal.SIGHUP)
     eventually("the new release serves", lambda: run(user, "self.version") == 20)
     wait_for_end(templates[0])
     templates.append(template_of(user))
