@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 
 use super::trace::Trace;
-use super::world::Random;
+use super::world::{Random, Release, missing_methods};
 use super::*;
 
 const EVENTS: u32 = 150;
@@ -50,6 +50,7 @@ struct Jumble {
     /// The actions whose outcome the fleet has not heard yet.
     pending: Vec<Action>,
     templates: Vec<TemplateId>,
+    comparisons: Vec<Comparison>,
     /// The server of each open Hit, and of each answer that a broadcast awaits.
     hits: Vec<ServerId>,
     broadcasts: Vec<ServerId>,
@@ -65,6 +66,7 @@ pub(super) fn simulate(seed: u64) -> Trace {
         running: Vec::new(),
         pending: Vec::new(),
         templates: Vec::new(),
+        comparisons: Vec::new(),
         hits: Vec::new(),
         broadcasts: Vec::new(),
     };
@@ -151,10 +153,19 @@ impl Jumble {
             10..=12 => {
                 if let Some(id) = self.random.take(&mut self.hits) {
                     let events = OF_HIT[self.random.below(OF_HIT.len() as u64) as usize];
+                    if matches!(events.last(), Some(Event::LostRequest | Event::Overdue)) {
+                        self.fleet.on_fault_in(id, "words".to_owned());
+                    } else if self.random.below(2) == 0 {
+                        self.fleet.on_returned(id, &["words".to_owned()]);
+                    }
                     for event in events.iter().chain(&[Event::Released]) {
                         self.on(id, *event);
                     }
                 }
+            }
+            13 if let Some(comparison) = self.random.take(&mut self.comparisons) => {
+                let difference = comparison.run(missing_methods);
+                self.change(|fleet, now, out| fleet.on_compared(now, &comparison, &difference, out));
             }
             _ => match self.random.take(&mut self.pending) {
                 Some(action) => self.complete(action),
@@ -212,6 +223,7 @@ impl Jumble {
                 self.change(|fleet, _, _| fleet.on_copied(id));
                 self.pending.push(Action::Start(id));
             }
+            Action::Template(TemplateAction::Bypass(id)) => self.pending.push(Action::Start(id)),
             Action::Template(TemplateAction::Inspect(id)) => self.lose_template(id, Fleet::on_template_broken),
             Action::Template(TemplateAction::End(id) | TemplateAction::Kill(id)) => {
                 self.templates.retain(|other| *other != id);
@@ -231,6 +243,9 @@ impl Jumble {
             1 if is_kept => _ = self.change(|fleet, now, out| fleet.on_file_changed(now, fleet.latest_version(), out)),
             _ => _ = self.change(|fleet, _, _| fleet.on_program_started(id, luck > 2)),
         }
+        let list = self.random.choose(&["ab", "ab", "ab", "abc", "ax", ""]).unwrap();
+        let comparison = self.change(|fleet, now, out| fleet.on_listed(now, id, Release::Lists(list).interface(), out));
+        self.comparisons.extend(comparison);
         self.on(id, Event::Works);
     }
 
@@ -256,7 +271,9 @@ const fn server_of(action: Action) -> Option<ServerId> {
         | Action::Abort(id)
         | Action::Kill(id)
         | Action::Remove(id)
-        | Action::Template(TemplateAction::Load(id) | TemplateAction::Copy(_, id)) => Some(id),
+        | Action::Template(TemplateAction::Load(id) | TemplateAction::Copy(_, id) | TemplateAction::Bypass(id)) => {
+            Some(id)
+        }
         Action::Template(_) => None,
     }
 }

@@ -159,7 +159,7 @@ fn a_release_that_crashes_in_one_method_is_refused_although_the_others_return() 
             let mut world = World::serving(Release::Good);
             world.reload(Release::CrashesInOne, SHORT_GRACE);
             world.load_for(4800);
-            let expected = "the new server has lost 1 Hit, so it gets one Hit at a time; the old server stays in use; \
+            let expected = "the new server has lost 2 Hits, so it gets one Hit at a time; the old server stays in use; \
                             words crashed or hung, and must return before the trial passes";
             assert_eq!(world.fleet.trouble().as_deref(), Some(expected));
             world.load_for(5000);

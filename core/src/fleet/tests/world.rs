@@ -37,13 +37,13 @@ pub(super) enum Release {
 }
 
 impl Release {
-    fn interface(self) -> Option<Interface> {
+    pub(super) fn interface(self) -> Option<Interface> {
         let list = if let Self::Lists(list) = self { list } else { "ab" };
         (!list.is_empty()).then(|| list.as_bytes().into())
     }
 }
 
-fn missing_methods(old: &[u8], new: &[u8]) -> Result<Vec<String>, String> {
+pub(super) fn missing_methods(old: &[u8], new: &[u8]) -> Result<Vec<String>, String> {
     if [old, new].contains(&&b"?"[..]) {
         return Err("unreadable".to_owned());
     }
