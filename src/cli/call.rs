@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use zhit_codegen::{Language, Options};
-use zhit_core::text::Choice;
+use zhit_core::text::{Choice, one_line};
 
 use crate::client::HitUse;
-use crate::client::call::{Arguments, Call, Codegen, Download, Empty};
+use crate::client::call::{Arguments, Call, Download, Empty, Listing};
 use crate::os::read_limited;
 use crate::term::Format;
 
@@ -18,6 +18,9 @@ const NO_CALL: [&str; 7] = ["lines", "replay", "builtin", "handler", "hold", "op
 
 /// The default for `--interface`.
 const INTERFACE: &str = "Server";
+
+/// The limit for the file of `--compare`: twice the longest reply to `list`, because it may be indented or UTF-16.
+const OLD_LIST_MIB_MAX: usize = 128;
 
 /// A value of the client's `--format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +66,17 @@ pub(super) struct CallArgs {
     /// server whose command follows --, lists it, and stops it again.
     #[arg(long, conflicts_with_all = ["call", "object", "into"], conflicts_with_all = NO_CALL)]
     pub(super) methods: bool,
+    /// With --methods: list the changes that can break the callers of an old release
+    ///
+    /// OLD.json is that release's output of --methods --json. zhit prints one line for each change, and exits with 3 if
+    /// there is any. An undeclared type is compatible with everything.
+    #[arg(
+        hide_short_help = true,
+        long,
+        value_name = "OLD.json",
+        conflicts_with = "exit_status"
+    )]
+    compare: Option<PathBuf>,
     /// Name the main interface of the generated code [default: Server]
     #[arg(hide_short_help = true, long, value_name = "NAME")]
     interface: Option<String>,
@@ -118,16 +132,25 @@ pub(super) struct CallArgs {
 }
 
 impl CallArgs {
-    /// Returns the source code that `--methods` must write in this format.
-    pub(super) fn codegen(&self, format: ClientFormat) -> Result<Option<Codegen>, String> {
+    /// Returns what `--methods` must print instead of the signatures.
+    pub(super) fn listing(&self, format: ClientFormat) -> Result<Option<Listing>, String> {
+        if self.compare.is_some() && !self.methods {
+            return Err("--compare needs --methods".to_owned());
+        }
         let ClientFormat::Code(language) = format else {
             if self.interface.is_some() || self.package.is_some() || self.import_from.is_some() {
                 return Err(
                     "--interface, --package and --import-from need --methods --format java or typescript".to_owned(),
                 );
             }
-            return Ok(None);
+            return self.compare.as_deref().map(old_list).transpose();
         };
+        if self.compare.is_some() {
+            return Err(format!(
+                "--compare prints text or JSON; remove --format {}",
+                format.name()
+            ));
+        }
         if !self.methods {
             return Err(format!("--format {} needs --methods", format.name()));
         }
@@ -137,7 +160,7 @@ impl CallArgs {
             client: self.import_from.clone(),
         };
         options.check(language)?;
-        Ok(Some(Codegen { language, options }))
+        Ok(Some(Listing::Code(language, options)))
     }
 
     /// Returns the call with `words` as its arguments, or `None` for plain requests.
@@ -145,7 +168,7 @@ impl CallArgs {
         self,
         words: &[OsString],
         hit_use: &HitUse,
-        codegen: Option<Codegen>,
+        listing: Option<Listing>,
     ) -> Result<Option<Call>, String> {
         if !self.methods && self.call.is_none() {
             if self.last || !self.new.is_empty() {
@@ -177,7 +200,7 @@ impl CallArgs {
         Ok(Some(Call {
             constructor: (!self.new.is_empty()).then_some(constructor),
             method: self.call,
-            codegen,
+            listing,
             arguments,
             object: self.object,
             download: self.into.map(download),
@@ -189,6 +212,12 @@ impl CallArgs {
             closes: owns_hit || self.last,
         }))
     }
+}
+
+fn old_list(path: &Path) -> Result<Listing, String> {
+    let file = read_limited(path, OLD_LIST_MIB_MAX, "a list of methods").map_err(|error| error.to_string());
+    let name = path.to_string_lossy();
+    (file.and_then(Listing::since)).map_err(|why| format!("cannot compare with {}: {why}", one_line(&name)))
 }
 
 /// Parses a call's arguments, and refuses text that may be meant as a file.

@@ -245,7 +245,7 @@ pub(super) fn options(
     layout: &Layout,
 ) -> Result<Command, String> {
     args.check_flags_of_handler()?;
-    let (server, codegen) = (args.take_local_server()?, args.calls.codegen(args.format)?);
+    let (server, listing) = (args.take_local_server()?, args.calls.listing(args.format)?);
     let marks = args.settings.values.program.marks()?;
     if marks.is_some() && args.handler.is_none() {
         return Err(
@@ -303,7 +303,7 @@ pub(super) fn options(
         Input::Arguments(Vec::new())
     } else if let Some(record) = record {
         Input::Replay(record)
-    } else if let Some(call) = args.calls.into_call(&args.requests, &hit_use, codegen)? {
+    } else if let Some(call) = args.calls.into_call(&args.requests, &hit_use, listing)? {
         Input::Call(Box::new(call))
     } else {
         plain_input(args.requests, args.lines, stdin_is_terminal)?

@@ -5,7 +5,6 @@ mod arguments;
 mod arrays;
 mod batch;
 mod chunks;
-mod codegen;
 mod conversation;
 mod converter;
 mod data;
@@ -15,6 +14,7 @@ pub mod everywhere;
 mod floats;
 mod integers;
 mod json;
+mod listing;
 mod printing;
 mod reader;
 mod replacement;
@@ -36,10 +36,10 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::session::Session;
 
 pub use self::arguments::{Arguments, Request};
-pub use self::codegen::Codegen;
 pub use self::conversation::{Call, Conversation, Download, Step};
 use self::converter::{Converter, Event};
 use self::destination::Destination;
+pub use self::listing::Listing;
 pub use self::printing::Stream;
 pub use self::results::Empty;
 use super::input::Source;
@@ -55,6 +55,9 @@ use crate::term::{Format, Output, print};
 
 const ROLLED_BACK: &str = "cannot commit with --last: another call under this --hold failed or did not finish, so __exit__ gets \
                            Lost and may roll back; fix that call, and run the whole --hold again";
+
+const BREAKS_CALLERS: &str =
+    "this release can break the callers of the old one; make it compatible, or update them first";
 
 /// How far a command has come.
 enum Stage {
@@ -291,6 +294,9 @@ impl CallMode {
             return Err(ExitError::with(Exit::Lost, "cannot finish the call: its Hit has ended"));
         }
         self.keep_download()?;
+        if self.converter.conversation().breaks_callers() {
+            return Err(ExitError::with(Exit::Incomplete, BREAKS_CALLERS));
+        }
         Ok(Exit::Success)
     }
 

@@ -127,6 +127,7 @@ fn enter_directory() -> tempfile::TempDir {
     fs::write("other.yaml", "cluster: other\n").unwrap();
     let record = [&[OPTIONS, 0, 0, 0, 0][..], &head_of_body(0, true)].concat();
     fs::write("hit.zhit", record).unwrap();
+    fs::write("old.json", r#"{"language": "c", "methods": []}"#).unwrap();
     dir
 }
 

@@ -13,9 +13,9 @@ use zhit_core::protocol::{Moment, Status};
 
 use super::arguments::{Arguments, Request};
 use super::batch::Batch;
-use super::codegen::Codegen;
 use super::document::Value;
 use super::json::Json;
+use super::listing::Listing;
 use super::printing::{Printing, Stream};
 use super::reader::{Message, Reader};
 use super::results::{Empty, Role};
@@ -42,7 +42,7 @@ pub struct Call {
     /// `None` lists the methods.
     pub method: Option<String>,
     /// Replaces the list of methods.
-    pub codegen: Option<Codegen>,
+    pub listing: Option<Listing>,
     /// The method's arguments.
     pub arguments: Arguments,
     /// The handle to call instead of the instance.
@@ -93,7 +93,7 @@ impl Step {
 #[derive(Debug)]
 enum Phase {
     Open { request: Request, then: Box<Self> },
-    List(Option<Codegen>),
+    List(Option<Listing>),
     Call,
     Next { generator: u64, batch: Option<Batch> },
     Close,
@@ -111,8 +111,9 @@ pub struct Conversation {
     /// What the replies have revealed about the instance.
     instance: Instance,
     empty: Empty,
-    /// Why a valid listing gave no source code.
+    /// Why a valid listing gave no source code or comparison.
     unwritten: Option<String>,
+    breaks_callers: bool,
 }
 
 impl Conversation {
@@ -120,7 +121,7 @@ impl Conversation {
     pub fn start(call: Call, format: Format) -> (Self, Step) {
         let (mut phase, mut keys) = match call.method {
             Some(method) => (Phase::Call, vec![("method", Json::text(method))]),
-            None => (Phase::List(call.codegen), action("list")),
+            None => (Phase::List(call.listing), action("list")),
         };
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
         if matches!(phase, Phase::Call) {
@@ -154,6 +155,7 @@ impl Conversation {
             instance: Instance::Absent,
             empty: call.empty,
             unwritten: None,
+            breaks_callers: false,
         };
         (conversation, Step::Send(first))
     }
@@ -206,10 +208,15 @@ impl Conversation {
                 return Ok(Step::Send(request));
             }
             Phase::List(None) => self.printing.message(Role::Signatures, message)?,
-            Phase::List(Some(codegen)) => match codegen.write(&message) {
-                Ok(code) => self.printing.text(code),
-                Err(why) => self.unwritten = Some(why),
-            },
+            Phase::List(Some(listing)) => {
+                match listing.write(&message, self.printing.results.format.unwrap_or(Format::Text)) {
+                    Ok((text, breaks_callers)) => {
+                        self.printing.text(text);
+                        self.breaks_callers = breaks_callers;
+                    }
+                    Err(why) => self.unwritten = Some(why),
+                }
+            }
             Phase::Call => match generator_of(&message) {
                 Some(marker) => {
                     let generator = marker.get("v").and_then(Value::number);
@@ -283,6 +290,10 @@ impl Conversation {
 
     pub(super) const fn instance(&self) -> Instance {
         self.instance
+    }
+
+    pub(super) const fn breaks_callers(&self) -> bool {
+        self.breaks_callers
     }
 
     pub(super) const fn has_raised(&self) -> bool {

@@ -5,7 +5,7 @@ use zhit_codegen::{Language, Options};
 use zhit_core::protocol::{Moment, Status};
 
 use super::{Call, Conversation, Format, talk};
-use crate::client::call::Codegen;
+use crate::client::call::Listing;
 
 #[test]
 fn the_text_merges_the_types_of_python_methods_and_json_adds_them() {
@@ -61,9 +61,8 @@ fn generating() -> Call {
         name: "Shop".to_owned(),
         client: None,
     };
-    let language = Language::TypeScript;
     Call {
-        codegen: Some(Codegen { language, options }),
+        listing: Some(Listing::Code(Language::TypeScript, options)),
         ..Call::default()
     }
 }
@@ -90,5 +89,33 @@ fn no_code_is_generated_without_valid_types() {
         conversation.on_end(Moment::ZERO, Status::Ok).unwrap();
         conversation.print(&mut |_, bytes| panic!("printed {bytes:?}"));
         assert!(conversation.refusal().unwrap().contains(why), "{reply}");
+    }
+}
+
+#[test]
+fn an_old_list_is_read_as_people_save_it() {
+    let saved = json!({"value": ["zählen()"], "types": {"language": "c", "methods": [{"name": "zählen"}]}});
+    let expected = Listing::since(saved.to_string().into()).unwrap();
+    let windows = format!("\u{feff}{saved:#}\n").replace('\n', "\r\n");
+    let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [utf16, windows.into(), saved["types"].to_string().into()] {
+        assert_eq!(Listing::since(file), Ok(expected.clone()));
+    }
+}
+
+#[test]
+fn a_wrong_file_is_no_old_list() {
+    for (file, why) in [
+        (&b"\r\n"[..], "the file is empty"),
+        (b"words(page)\n", "it is not JSON"),
+        (br#"{"types": {"language": "c", "methods": []}}{}"#, "it is not JSON"),
+        (b"{\n\xe4", "neither UTF-8 nor UTF-16 at line 2"),
+        (br#"{"error": {"message": "no reply"}}"#, "a command that failed"),
+        (br#"{"value": ["f()"]}"#, "it lists no types"),
+        (br#"{"changes": []}"#, "it lists no types"),
+        (br#"{"types": {"language": "c"}}"#, "missing field `methods`"),
+    ] {
+        let error = Listing::since(file.to_vec()).unwrap_err();
+        assert!(error.contains(why), "{error}");
     }
 }
