@@ -19,7 +19,7 @@ use std::collections::{HashMap, HashSet};
 pub use self::report::Change;
 use self::report::{Report, shown};
 use self::values::{Direction, Values};
-use crate::{Description, Method, Server, Type};
+use crate::{Accepted, Description, Method, Server, Type};
 
 /// Returns the changes that can break a caller of `old`. An undeclared type is compatible with every other one.
 pub fn breaking_changes(old: &Description, new: &Description) -> Vec<Change> {
@@ -112,6 +112,15 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Returns the type of a parameter or field in an argument, and whether a caller may omit it. Both lists must be
+    /// exact, or else an unchanged `size_t` would seem to accept less.
+    fn as_argument(&self, kind: &'a Type, is_optional: bool, accepted: Option<&'a Accepted>) -> (&'a Type, bool) {
+        match accepted {
+            Some(accepted) if self.old.is_exact && self.new.is_exact => (&accepted.kind, accepted.is_optional),
+            _ => (kind, is_optional),
+        }
+    }
+
     /// Compares the types of a parameter, result or field, which `method` uses.
     fn value(
         &mut self,
@@ -132,7 +141,7 @@ impl<'a> Comparison<'a> {
                 Direction::Result => "old callers cannot read",
             };
             let change = if old == new {
-                format!("{} has another kind of {new}, which {effect}", name())
+                format!("{} has the type {new} in another form, which {effect}", name())
             } else {
                 format!("{} changed from {old} to {new}, which {effect}", name())
             };
@@ -146,7 +155,7 @@ impl<'a> Comparison<'a> {
             match (pair.old, pair.new) {
                 (Type::Record(old), Type::Record(new)) => self.record(&pair, *old, *new),
                 (Type::Enum(old), Type::Enum(new)) => self.members(&pair, *old, *new),
-                (Type::Handle(old), Type::Handle(new)) => self.returned_class(&pair, *old, *new),
+                (Type::Handle(old), Type::Handle(new)) => self.derived_classes(&pair, *old, *new),
                 _ => {}
             }
         }

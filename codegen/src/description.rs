@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::listed;
-use crate::method::{Method, Parameter, Passing};
+use crate::method::{Accepted, Method, Parameter, Passing};
 use crate::types::{Declared, MAX_DEPTH, Type};
 
 /// Limits the time for the search for cycles among bases, because a worker parses the lists of untrusted servers. It
@@ -19,6 +19,8 @@ const MAX_INHERITANCE_STEPS: usize = 2_000_000;
 pub struct Description {
     /// The language of the server.
     pub server: Server,
+    /// Whether the list says what each argument really accepts. Needed by: 0.18.0, which omits [`Accepted`] in C++.
+    pub is_exact: bool,
     /// The doc string of the served class. It is never blank, and has no control characters except line feeds between
     /// its lines, and none that change the direction of text. Each language must still escape its own syntax.
     pub doc: Option<String>,
@@ -87,8 +89,10 @@ pub struct Field {
     pub name: String,
     /// Its type.
     pub kind: Type,
-    /// Whether a C server lets a caller omit it.
+    /// Whether a C server lets a caller omit it, because it may be null or has a default.
     pub is_optional: bool,
+    /// What a C++ server really takes, if that is less.
+    pub accepted: Option<Accepted>,
 }
 
 /// An enum, or the bits of flags.
@@ -181,6 +185,7 @@ impl Description {
         let constructor = listed.constructor.as_ref().map(|one| reader.method(one, None));
         let mut description = Self {
             server,
+            is_exact: listed.exact || server == Server::Python,
             doc: read_doc(listed.doc.as_deref()),
             constructor: constructor.transpose()?,
             methods: methods(None)?,
@@ -357,6 +362,7 @@ impl Reader<'_> {
                 name,
                 kind,
                 is_optional,
+                accepted,
             } = self.field(&listed.name, one)?;
             let passing = match (one.positional, one.keyword) {
                 (true, _) => Passing::Position,
@@ -368,6 +374,7 @@ impl Reader<'_> {
                 kind,
                 is_optional,
                 passing,
+                accepted,
             })
         };
         Ok(Method {
@@ -407,18 +414,26 @@ impl Reader<'_> {
     }
 
     fn field(&self, owner: &str, listed: &listed::Parameter) -> Result<Field, String> {
-        let may_be_missing = self.server == Server::C && listed.kind.ends_with('?');
+        let read = |text: &str| {
+            let may_be_missing = self.server == Server::C && text.ends_with('?');
+            self.kind(owner, text).map(|kind| Accepted {
+                kind,
+                is_optional: listed.optional || listed.default.is_some() || may_be_missing,
+            })
+        };
+        let Accepted { kind, is_optional } = read(&listed.kind)?;
         Ok(Field {
             name: listed.name.clone(),
-            kind: self.kind(owner, &listed.kind)?,
-            is_optional: listed.optional || listed.default.is_some() || may_be_missing,
+            kind,
+            is_optional,
+            accepted: listed.accepts.as_deref().map(read).transpose()?,
         })
     }
 
     fn kind(&self, owner: &str, text: &str) -> Result<Type, String> {
         Type::parse(text, self.declared).ok_or_else(|| {
             format!(
-                "cannot generate code for {owner:?}: one of its types is nested more than {MAX_DEPTH} deep (DEPTH); \
+                "cannot read the types of {owner:?}: one of its types is nested more than {MAX_DEPTH} deep (DEPTH); \
                  simplify that type"
             )
         })

@@ -18,7 +18,7 @@ mod types;
 pub use changes::{Change, breaking_changes};
 pub use description::{Class, Description, Enum, Field, Marker, Member, Record, Server};
 pub use java::java;
-pub use method::{Method, Parameter, Passing};
+pub use method::{Accepted, Method, Parameter, Passing};
 pub use options::{Language, Options};
 pub use types::{Length, Type};
 pub use typescript::typescript;

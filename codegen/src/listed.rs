@@ -6,6 +6,8 @@ use serde_json::Value;
 #[derive(Deserialize)]
 pub(crate) struct Types {
     pub language: String,
+    #[serde(default)]
+    pub exact: bool,
     pub doc: Option<String>,
     pub methods: Vec<Method>,
     pub constructor: Option<Method>,
@@ -39,6 +41,7 @@ pub(crate) struct Parameter {
     pub name: String,
     #[serde(rename = "type")]
     pub kind: String,
+    pub accepts: Option<String>,
     pub default: Option<Value>,
     pub optional: bool,
     pub keyword: bool,

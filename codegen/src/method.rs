@@ -35,6 +35,17 @@ pub struct Parameter {
     pub is_optional: bool,
     /// How its argument travels.
     pub passing: Passing,
+    /// What a C++ server really takes, if that is less.
+    pub accepted: Option<Accepted>,
+}
+
+/// What a parameter or field takes in C++, which has more kinds of integer, and refuses null for most pointers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Accepted {
+    /// Its type.
+    pub kind: Type,
+    /// Whether a call may omit it.
+    pub is_optional: bool,
 }
 
 /// How an argument travels.

@@ -20,6 +20,8 @@ pub enum Type {
     Int,
     /// `int64`. In Python, it stands for any `int`.
     Int64,
+    /// `0..255`: the least and the greatest value of a C++ integer. It appears only in [`Accepted`](crate::Accepted).
+    Range(i64, i64),
     /// `float`, with 32 bits.
     Float,
     /// `double`.
@@ -150,8 +152,11 @@ impl Type {
     }
 
     fn plain(name: &str) -> Option<Self> {
-        let found = PLAIN.iter().find(|(known, _)| *known == name);
-        found.map(|(_, kind)| kind.clone())
+        if let Some((_, kind)) = PLAIN.iter().find(|(known, _)| *known == name) {
+            return Some(kind.clone());
+        }
+        let (least, most) = name.split_once("..")?;
+        Some(Self::Range(least.parse().ok()?, most.parse().ok()?))
     }
 
     /// Returns the server's name for a type that has no parts and needs no declaration.
@@ -174,6 +179,18 @@ impl Type {
             self,
             Self::Uint8 | Self::Int16 | Self::Int | Self::Int64 | Self::Float | Self::Double
         )
+    }
+
+    /// Returns the least and the greatest value of an integer.
+    pub(crate) fn range(&self) -> Option<(i64, i64)> {
+        Some(match self {
+            Self::Uint8 => (0, u8::MAX.into()),
+            Self::Int16 => (i16::MIN.into(), i16::MAX.into()),
+            Self::Int => (i32::MIN.into(), i32::MAX.into()),
+            Self::Int64 => (i64::MIN, i64::MAX),
+            Self::Range(least, most) => (*least, *most),
+            _ => return None,
+        })
     }
 
     /// Returns the types that this one is written with. A record's fields do not count.

@@ -8,7 +8,7 @@ mod types;
 use self::methods::Code;
 use self::spelling::{block, documented, field_names, key, list, object, property, quote, quote_all};
 use self::types::{Interfaces, Position, Types, written};
-use crate::{Description, Enum, Method, Options, Record};
+use crate::{Description, Enum, Method, Options, Record, Type};
 
 /// The npm package.
 const CLIENT: &str = "zhit";
@@ -164,7 +164,8 @@ fn record(types: &Types, record: &Record, name: &str) -> [String; 5] {
         format!("{}: {name}[{}] | {spelled};", key(own), quote(own))
     });
     let read = fields().map(|(field, own)| {
-        let value = if field.is_optional {
+        // A default applies only to arguments.
+        let value = if field.is_optional && matches!(field.kind, Type::Optional(_)) {
             format!("$optionalField(fields, {}, $layout_{name}.names)", quote(&field.name))
         } else {
             format!("fields[{}]", quote(&field.name))

@@ -15,6 +15,7 @@ from types import FunctionType, ModuleType
 
 import pytest
 from support import equal
+from zhit._serve import annotated
 from zhit._serve.session import Session
 from zhit._wire.messages import joined
 
@@ -184,6 +185,7 @@ def test_only_the_doc_strings_of_the_author_are_listed_and_only_on_request():
 
 SHOP = """
 import zhit
+from zhit._serve import annotated
 from zhit._serve.session import Session
 
 class Shop:
@@ -211,3 +213,18 @@ def test_the_list_of_methods_evaluates_no_lazy_annotation(site):
 def test_serve_evaluates_no_lazy_annotation(site):
     site.worker("--server", "--", sys.executable, site.write("shop.py", SERVER))
     equal(site.run("zhit", "client", "state"), "ready\n")
+
+
+def test_the_constructor_is_listed_if_it_receives_the_arguments_of_open():
+    class Opened:
+        def __init__(self, path: str, **options): ...
+
+    class Promised(typing.Protocol): ...
+
+    class Keeper(Promised): ...
+
+    parameters = [{"name": "path", "type": "text"}]
+    assert annotated.describe(Opened)["constructor"] == {"name": "__init__", "parameters": parameters, "more_keywords": True, "result": "any"}
+    assert annotated.describe(Shop)["constructor"]["parameters"] == []
+    assert not annotated.describe(Keeper).get("constructor", {}).get("more")
+    assert "constructor" not in annotated.describe(Opened, has_factory=True)

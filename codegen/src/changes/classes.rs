@@ -1,10 +1,8 @@
 //! Compares the classes of handles. A handle carries the name of its class, so each class must keep it.
 
-use std::collections::HashSet;
-
 use super::Comparison;
 use super::report::{Report, shown};
-use super::values::Pair;
+use super::values::{Direction, Pair};
 use crate::{Description, Method};
 
 /// Returns a class and its ancestors, or nothing once the comparison has used up its steps.
@@ -41,18 +39,6 @@ impl<'a> Comparison<'a> {
                 self.report.add(&subject, "the type of handle is gone");
                 continue;
             };
-            let ancestors: HashSet<_> = lineage(self.new, new, &mut self.report).into_iter().collect();
-            for base in lineage(self.old, old, &mut self.report) {
-                if self
-                    .values
-                    .successor(base)
-                    .is_some_and(|base| !ancestors.contains(&base))
-                {
-                    let base = shown(&self.old.classes[base].name);
-                    self.report
-                        .add(&subject, format!("the type no longer derives from {base}"));
-                }
-            }
             self.handle_methods(old, new);
         }
     }
@@ -63,24 +49,39 @@ impl<'a> Comparison<'a> {
         self.methods(Some(&self.new.classes[new].name), before.into_iter(), after.into_iter());
     }
 
-    /// Callers treat a result of the class `new` as an `old`, which it derives from.
-    pub(super) fn returned_class(&mut self, pair: &Pair<'a>, old: usize, new: usize) {
+    /// A handle may also be of any class that derives from the declared one, so compare which classes those are.
+    pub(super) fn derived_classes(&mut self, pair: &Pair<'a>, old: usize, new: usize) {
         if self.values.successor(old).is_none() || !self.report.spend(self.old.classes.len()) {
             return;
         }
-        self.handle_methods(old, new);
-        // Generated code refuses a handle whose class it knows as an unrelated one.
+        if pair.direction == Direction::Result {
+            self.handle_methods(old, new);
+        }
         for (known, class) in self.old.classes.iter().enumerate() {
-            if let Some(successor) = self.values.successor(known)
-                && !self.new.classes[successor].bases.is_empty()
-                && lineage(self.new, successor, &mut self.report).contains(&new)
-                && !lineage(self.old, known, &mut self.report).contains(&old)
-            {
-                let (class, base) = (shown(&class.name), shown(&self.old.classes[old].name));
-                self.report.add(
-                    &pair.method,
-                    format!("the result can be a {class}, which did not derive from {base}"),
-                );
+            let Some(successor) = self.values.successor(known) else {
+                continue;
+            };
+            if class.bases.is_empty() && self.new.classes[successor].bases.is_empty() {
+                continue;
+            }
+            let derived = lineage(self.old, known, &mut self.report).contains(&old);
+            let derives = lineage(self.new, successor, &mut self.report).contains(&new);
+            let (class, base) = (|| shown(&class.name), || shown(&self.old.classes[old].name));
+            match (pair.direction, derived, derives) {
+                (Direction::Argument, true, false) => {
+                    let change = format!(
+                        "the type no longer derives from {}, which {} takes",
+                        base(),
+                        pair.method
+                    );
+                    self.report.add(&class(), change);
+                }
+                // Generated code refuses a handle whose class it knows as an unrelated one.
+                (Direction::Result, false, true) => {
+                    let change = format!("the result can be a {}, which did not derive from {}", class(), base());
+                    self.report.add(&pair.method, change);
+                }
+                _ => {}
             }
         }
     }

@@ -63,10 +63,12 @@ impl<'a> Comparison<'a> {
             }
             let Some(new) = new else { continue };
             kept.insert(&new.name);
-            if old.is_optional && !new.is_optional {
+            let [(old, was_optional), (new, is_optional)] =
+                [old, new].map(|one| self.as_argument(&one.kind, one.is_optional, one.accepted.as_ref()));
+            if was_optional && !is_optional {
                 self.report.add(subject, format!("{} is now required", name()));
             }
-            self.value(subject, Direction::Argument, subject, &name, &old.kind, &new.kind);
+            self.value(subject, Direction::Argument, subject, &name, old, new);
         }
         for added in new
             .parameters

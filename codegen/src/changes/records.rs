@@ -11,6 +11,13 @@ fn field_names(record: &Record) -> impl Iterator<Item = &String> {
     record.fields.iter().map(|field| &field.name)
 }
 
+fn is_required(field: &Field) -> bool {
+    !field
+        .accepted
+        .as_ref()
+        .map_or(field.is_optional, |accepted| accepted.is_optional)
+}
+
 impl<'a> Comparison<'a> {
     pub(super) fn record(&mut self, pair: &Pair<'a>, old: usize, new: usize) {
         let (old, new) = (&self.old.records[old], &self.new.records[new]);
@@ -45,10 +52,14 @@ impl<'a> Comparison<'a> {
                 self.report.add(&subject, format!("{} is gone", name()));
                 continue;
             };
-            if is_argument && old.is_optional && !new.is_optional {
+            let [(old, was_optional), (new, is_optional)] = [old, new].map(|one| match pair.direction {
+                Direction::Argument => self.as_argument(&one.kind, one.is_optional, one.accepted.as_ref()),
+                Direction::Result => (&one.kind, false),
+            });
+            if was_optional && !is_optional {
                 self.report.add(&subject, format!("{} is now required", name()));
             }
-            self.value(&subject, pair.direction, &pair.method, &name, &old.kind, &new.kind);
+            self.value(&subject, pair.direction, &pair.method, &name, old, new);
         }
         if is_argument {
             let why = match &new.marker {
@@ -58,7 +69,7 @@ impl<'a> Comparison<'a> {
             for added in new
                 .fields
                 .iter()
-                .filter(|one| !one.is_optional && !kept.contains(&one.name))
+                .filter(|one| is_required(one) && !kept.contains(&one.name))
             {
                 self.report
                     .add(&subject, format!("the new field {} {usage} {why}", quoted(&added.name)));

@@ -113,6 +113,7 @@ fn spell(description: &Description, kind: &Type, text: &mut String) {
         Type::List(_, Length::Free) => ("", "[]".to_owned()),
         Type::List(_, Length::Fixed(length)) => ("", format!("[{length}]")),
         Type::List(_, Length::Tied(name)) => ("", format!("[{}]", cut(name))),
+        Type::Range(least, most) => ("", format!("{least}..{most}")),
         Type::Set(_) => ("set<", ">".to_owned()),
         Type::Dict(key, _) if **key == Type::Text => ("map<", ">".to_owned()),
         Type::Dict(..) => ("dict<", ">".to_owned()),

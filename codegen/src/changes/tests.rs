@@ -232,7 +232,8 @@ fn members_travel_by_name_and_flags_by_number() {
 fn an_inherited_method_may_move_and_is_reported_once() {
     let types = |owner: &str, name: &str, bases: &[&str]| {
         let classes = json!([{"name": "Leaf", "bases": bases}, {"name": "Node"}]);
-        json!({"language": "c", "methods": [{"name": name, "class": owner}], "classes": classes})
+        let take = json!({"name": "take", "parameters": [{"name": "x", "type": "Node"}]});
+        json!({"language": "c", "methods": [take, {"name": name, "class": owner}], "classes": classes})
     };
     let (derived, base) = (types("Leaf", "f", &["Node"]), types("Node", "f", &["Node"]));
     assert_eq!(changes(&derived, &base), [""; 0]);
@@ -243,11 +244,15 @@ fn an_inherited_method_may_move_and_is_reported_once() {
     );
     assert_eq!(
         changes(&derived, &types("Leaf", "f", &[])),
-        ["Leaf: the type no longer derives from Node"]
+        ["Leaf: the type no longer derives from Node, which take takes"]
     );
     assert_eq!(
         changes(&derived, &json!({"language": "c", "methods": []})),
-        ["Node: the type of handle is gone", "Leaf: the type of handle is gone"]
+        [
+            "take: the method is gone",
+            "Node: the type of handle is gone",
+            "Leaf: the type of handle is gone"
+        ]
     );
 }
 
@@ -280,5 +285,62 @@ fn an_endless_comparison_ends_and_does_not_pass() {
     assert_eq!(
         changes(&old, &new),
         ["(interface): the types are too complex to compare completely"]
+    );
+}
+
+#[test]
+fn ranges_count_only_if_both_lists_have_them() {
+    let types = |is_exact: bool, kind: &str, accepts: Option<&str>| {
+        let parameters = json!([{"name": "x", "type": kind, "accepts": accepts}]);
+        json!({"language": "c", "exact": is_exact, "methods": [{"name": "f", "parameters": parameters}]})
+    };
+    let unsigned = types(true, "int64", Some("0..4294967295"));
+    assert_eq!(
+        changes(&types(true, "int", None), &unsigned),
+        [r#"f: the parameter "x" changed from int to 0..4294967295, which accepts less"#]
+    );
+    assert_eq!(changes(&types(false, "int64", None), &unsigned), [""; 0]);
+    assert_eq!(changes(&unsigned, &types(true, "double", None)), [""; 0]);
+}
+
+#[test]
+fn a_method_may_gain_a_result_but_not_change_how_it_delivers_one() {
+    let types = |result: &str| {
+        let method = json!({"name": "f", "result": result.trim_end_matches('+'), "pieces": result.ends_with('+')});
+        json!({"language": "c", "methods": [method]})
+    };
+    let fine = [
+        ("void", "int"),
+        ("int?", "void"),
+        ("any", "void+"),
+        ("int+", "any"),
+        ("generator<int64>", "generator<int>"),
+    ];
+    let breaking = [
+        ("void", "bytes"),
+        ("void", "generator<int>"),
+        ("int", "void"),
+        ("int", "int+"),
+        ("int+", "int"),
+        ("int[]", "generator<int>"),
+        ("generator<int>", "generator<int?>"),
+    ];
+    for (pairs, count) in [(&fine[..], 0), (&breaking[..], 1)] {
+        for (old, new) in pairs {
+            assert_eq!(changes(&types(old), &types(new)).len(), count, "{old} to {new}");
+        }
+    }
+}
+
+#[test]
+fn a_result_must_still_go_back_as_an_argument() {
+    let (x, y) = (json!({"name": "x", "type": "int"}), json!({"name": "y", "type": "int"}));
+    let records = json!({"records": [{"name": "Point", "fields": [x]}, {"name": "Found", "fields": [x, y]}]});
+    let old = passing("c", "Point", &records);
+    let mut new = old.clone();
+    new["methods"][1]["result"] = "Found".into();
+    assert_eq!(
+        changes(&old, &new),
+        [r#"Point: a result cannot be passed back, because Point lacks its new field "y""#]
     );
 }

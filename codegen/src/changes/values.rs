@@ -107,6 +107,10 @@ impl<'a> Values<'a> {
     }
 }
 
+fn is_packed(item: &Type) -> bool {
+    item.is_number() || item.range().is_some()
+}
+
 /// The values of one parameter, result or field on their way.
 struct Flow<'f, 'a> {
     values: &'f mut Values<'a>,
@@ -133,6 +137,15 @@ impl<'a> Flow<'_, 'a> {
                 Type::Bytes | Type::TextOrBytes | Type::Stream | Type::Generator(_)
             ),
             (sent, Type::Optional(received)) => self.fits(sent.required(), received),
+            // Callers of C may send these as plain arrays and numbers, and they receive a set as an array.
+            (Type::Set(_) | Type::Tuple(_) | Type::Timedelta, _)
+                if sender.server == Server::C && self.goes_to(Server::Python) =>
+            {
+                false
+            }
+            (Type::Set(_), Type::Set(_)) if self.direction == Direction::Result && sender.server != receiver.server => {
+                false
+            }
             (Type::Generator(sent), Type::Generator(received)) | (Type::Set(sent), Type::Set(received)) => {
                 self.fits(sent, received)
             }
@@ -144,12 +157,13 @@ impl<'a> Flow<'_, 'a> {
             }
             (_, Type::List(item, length)) => self.fits_list(sent, item, length),
             (Type::Record(_), Type::Record(_)) | (Type::Enum(_), Type::Enum(_)) => self.defer(sent, received),
-            (Type::Handle(from), Type::Handle(to)) => match self.direction {
-                Direction::Argument => self.derives(self.values.successor(*from), Some(*to)),
-                Direction::Result => {
-                    self.derives(Some(*from), self.values.successor(*to)) && self.defer(sent, received)
-                }
-            },
+            (Type::Handle(from), Type::Handle(to)) => {
+                let (class, base) = match self.direction {
+                    Direction::Argument => (self.values.successor(*from), Some(*to)),
+                    Direction::Result => (Some(*from), self.values.successor(*to)),
+                };
+                self.derives(class, base) && self.defer(sent, received)
+            }
             (Type::Record(index), Type::Dict(key, value)) => {
                 let record = &sender.records[*index];
                 record.marker.is_none()
@@ -199,8 +213,8 @@ impl<'a> Flow<'_, 'a> {
                 // Generated code sends C's numbers as an `ndarray`, which only another array of numbers takes.
                 let loses_arrays = self.goes_to(Server::C)
                     && self.values.old.server == Server::C
-                    && own.is_number()
-                    && !(item.is_number() || *item == Type::Any);
+                    && is_packed(own)
+                    && !(is_packed(item) || *item == Type::Any);
                 let count = if let Length::Fixed(count) = own_length {
                     Some(*count)
                 } else {
@@ -221,15 +235,21 @@ impl<'a> Flow<'_, 'a> {
     }
 
     fn fits_plainly(&self, sent: &Type, received: &Type) -> bool {
-        use Type::{Bool, Bytes, Double, Float, Int, Int16, Int64, Path, Stream, Text, TextOrBytes, Uint8};
+        use Type::{Bool, Bytes, Double, Float, Int64, Path, Stream, Text, TextOrBytes};
+        let exact = |digits: u32| Some((-1 << digits, 1 << digits));
+        let integers = match received {
+            Float => exact(f32::MANTISSA_DIGITS),
+            // In Python, each int is a valid float.
+            Double if self.goes_to(Server::Python) => Int64.range(),
+            Double => exact(f64::MANTISSA_DIGITS),
+            other => other.range(),
+        };
+        if let Some((own, all)) = sent.range().zip(integers) {
+            return all.0 <= own.0 && own.1 <= all.1;
+        }
         match (sent, received) {
-            (Uint8, Int16)
-            | (Uint8 | Int16, Int | Float)
-            | (Uint8 | Int16 | Int, Int64 | Double)
-            | (Float, Double)
-            | (Text | Bytes, TextOrBytes) => true,
-            // In Python, an int is a valid float, and a bool a valid int. All others insist on the exact value.
-            (Int64, Double) | (Bool, Int64 | Double) => self.goes_to(Server::Python),
+            (Float, Double) | (Text | Bytes, TextOrBytes) => true,
+            (Bool, Int64 | Double) => self.goes_to(Server::Python),
             (Bytes, Stream) | (Path, Text | TextOrBytes) => self.goes_to(Server::C),
             _ => sent.plain_name().is_some() && sent == received,
         }

@@ -220,7 +220,9 @@ impl<'a> Spelling<'a> {
                     name
                 };
             }
-            Type::Any | Type::Generator(_) | Type::Uint8 | Type::TextOrBytes | Type::Stream => "Object",
+            Type::Any | Type::Generator(_) | Type::Uint8 | Type::Range(..) | Type::TextOrBytes | Type::Stream => {
+                "Object"
+            }
         };
         plain.to_owned()
     }

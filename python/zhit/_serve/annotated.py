@@ -63,8 +63,8 @@ class _Place(NamedTuple):
 _Steps = abc.Generator[tuple[Any, _Place], str, str]
 
 
-def describe(cls: type, has_docs: bool = False, has_types: bool = True) -> Fields:
-    """Without `has_types`, no annotation is evaluated, and each type is `any`."""
+def describe(cls: type, has_docs: bool = False, has_types: bool = True, has_factory: bool = False) -> Fields:
+    """Without `has_types`, no annotation is evaluated, and each type is `any`. A factory, not the class, gets the arguments of `open`."""
     handles = dict.fromkeys(classes.handle_types(cls))
     found = _Types(handles, has_docs, has_types)
     methods = [found.method(cls, name) for name in classes.public_methods(cls) if name not in classes.hooks_of(cls)]
@@ -76,8 +76,9 @@ def describe(cls: type, has_docs: bool = False, has_types: bool = True) -> Field
         for name in classes.public_methods(kind):
             if not any(_definer(kind, name) in base.__mro__ for base in bases):
                 methods.append({**found.method(kind, name), "class": found.names[kind]})
+    constructor = {} if has_factory else found.constructor(cls)
     tables = {"methods": methods, "classes": kinds, "records": found.records, "enums": found.enums, "errors": []}
-    return {"language": "python", **tables, **found.doc(cls)}
+    return {"language": "python", **tables, **constructor, **found.doc(cls)}
 
 
 def _definer(cls: type, name: str) -> type:
@@ -123,10 +124,24 @@ class _Types:
         text = self._has_docs and docs.of_method(getattr(cls, name), _definer(cls, name))
         return {**method, "doc": text} if text else method
 
+    def constructor(self, cls: Any) -> Fields:
+        """Returns the key `constructor`, unless something other than an ordinary `__init__` decides what the class takes."""
+        if type(cls).__call__ is not type.__call__:
+            return {}
+        if cls.__init__ is object.__init__:
+            return {"constructor": {"name": "__init__", "parameters": []}} if cls.__new__ is object.__new__ else {}
+        # The subclass of a protocol has a stand-in, which replaces itself at its first call.
+        if not isinstance(cls.__init__, types.FunctionType) or cls.__init__.__module__ == "typing":
+            return {}
+        try:
+            return {"constructor": self._signature(cls, "__init__")}
+        except _Excess:  # Generated code doesn't need it.
+            return {}
+
     def _signature(self, cls: type, name: str) -> Fields:
         signature = classes.signature_of(cls, name)
         if signature is None:
-            return {"name": name, "parameters": [], "more": True}
+            return {"name": name, "parameters": [], "more": True, "more_keywords": True}
         import inspect  # Already imported by `signature_of`.
 
         function, owner = inspect.unwrap(getattr(cls, name)), _definer(cls, name)
@@ -135,7 +150,9 @@ class _Types:
         for each in signature.parameters.values():
             if each.kind is each.VAR_POSITIONAL:
                 method["more"] = True
-            elif each.kind is not each.VAR_KEYWORD:
+            elif each.kind is each.VAR_KEYWORD:
+                method["more_keywords"] = True
+            else:
                 marks = {
                     "optional": each.default is not each.empty,
                     "keyword": each.kind is each.KEYWORD_ONLY,

@@ -10,6 +10,18 @@ struct Word {
     std::vector<Word> parts;
 };
 
+enum class Mode {
+    fast,
+    exact
+};
+
+struct Scan {
+    int dpi = 1;
+    Mode mode = Mode::fast;
+    const char *note = "unset";
+    std::vector<Scan> parts;
+};
+
 static thread_local int alive;
 
 /** It reads all nodes that it points to, even in its destructor, so the sanitizer notices a wrong order. */
@@ -54,6 +66,13 @@ int main(int, char **words) {
         .field("box", &Word::box)
         .field("font_size", &Word::font_size)
         .field("parts", &Word::parts);
+    server.enumeration<Mode>("Mode").value("fast", Mode::fast).value("exact", Mode::exact);
+    server.record<Scan>("Scan")
+        .field("dpi = 300", &Scan::dpi)
+        .field("mode=exact", &Scan::mode)
+        .field("note = nullptr", &Scan::note)
+        .field(getenv("FIELD") ? getenv("FIELD") : "parts = []", &Scan::parts);
+    server.function("scan(scan = {})", echo<Scan>);
     server.type<Node>("Node")
         .method("check()", &Node::check)
         .method("child()", &Node::child, zhit::owned)

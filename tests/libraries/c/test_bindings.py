@@ -148,3 +148,19 @@ def test_the_sanitizer_notices_an_argument_that_outlives_its_call(site, program)
         opened.stale("first")
         opened.stale("second")
     eventually("the sanitizer notices an argument that outlives its call", lambda: "heap-use-after-free" in site.log("worker"))
+
+
+def test_a_field_gets_its_default_unless_the_caller_sets_it(page):
+    usual = {"dpi": 300, "mode": "exact", "note": None, "parts": []}
+    assert page.scan() == usual
+    assert page.scan({"dpi": 72, "note": "a", "parts": [{"note": None}]}) == {**usual, "dpi": 72, "note": "a", "parts": [usual]}
+    refused("scan.dpi must be int, not null", page.scan, {"dpi": None})
+
+
+@pytest.mark.parametrize(
+    ("field", "problem"),
+    [("parts = 7", "the default of parts must be a list"), ("parts = [{}, {}]", "contains itself without end"), ("parts = {{", "write JSON")],
+)
+def test_a_wrong_default_of_a_field_is_refused_at_startup(site, program, field, problem):
+    assert site.start(program, log="invalid", env={"FIELD": field}).wait(PATIENCE) == 1
+    assert problem in site.log("invalid")

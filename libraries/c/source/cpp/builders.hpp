@@ -91,6 +91,7 @@ template <class T> struct type_builder {
 };
 
 template <class T> struct record_builder {
+    /** The name may have a default, as in "dpi = 300", which lets callers omit the field. */
     template <class M, class Base, class... Options>
     record_builder field(const std::string &name, M Base::*member, Options...) {
         static_assert(

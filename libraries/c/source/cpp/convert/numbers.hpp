@@ -49,12 +49,18 @@ template <class T> constexpr bool exceeds_int64([[maybe_unused]] T value) {
     }
 }
 
+/** Returns the least and the greatest value that a caller can pass. */
+template <class T> std::string range_of(const char *separator) {
+    using limits = std::numeric_limits<T>;
+    int64_t most = exceeds_int64((limits::max)()) ? INT64_MAX : static_cast<int64_t>((limits::max)());
+    return std::to_string((limits::min)()) + separator + std::to_string(most);
+}
+
 template <class T, class Wide> T narrow(zhit_call *call, int index, Wide value) {
     if constexpr (!std::is_same_v<T, Wide>) {
-        using limits = std::numeric_limits<T>;
-        if (value < static_cast<Wide>((limits::min)()) || static_cast<Wide>(static_cast<T>(value)) != value) {
-            int64_t most = exceeds_int64((limits::max)()) ? INT64_MAX : static_cast<int64_t>((limits::max)());
-            refuse_argument(call, index, "between " + std::to_string((limits::min)()) + " and " + std::to_string(most));
+        if (value < static_cast<Wide>((std::numeric_limits<T>::min)()) ||
+            static_cast<Wide>(static_cast<T>(value)) != value) {
+            refuse_argument(call, index, "between " + range_of<T>(" and "));
         }
     }
     return static_cast<T>(value);
@@ -81,7 +87,12 @@ template <> struct shipped<bool> : traits {
 };
 
 template <class T> struct shipped<T, std::enable_if_t<is_number<T>>> : traits {
-    static std::string name(usage) {
+    static std::string name([[maybe_unused]] usage use) {
+        if constexpr (std::numeric_limits<T>::digits != std::numeric_limits<decltype(widen(T()))>::digits) {
+            if (use.is_exact) {
+                return range_of<T>("..");
+            }
+        }
         return numeric_of<T>().name;
     }
     static T read(zhit_call *call, int index) {
