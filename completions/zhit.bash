@@ -338,7 +338,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-v -h -V --cluster --host --key --layout --verbose --lines --fail-fast --no-fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --interface --package --import-from --call --new --object --last --into --allow-empty --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --lines --fail-fast --no-fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --no-fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --compare --interface --package --import-from --call --new --object --last --into --allow-empty --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -445,6 +445,10 @@ _zhit() {
                     return 0
                     ;;
                 --allow-env)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --compare)
                     COMPREPLY=()
                     return 0
                     ;;
@@ -1038,7 +1042,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__reload)
-            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --strict --no-strict --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --allow-breaking --pool --strict --no-strict --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -125,7 +125,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'Stop
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l full-trial -d 'Never shorten a new release\'s trial, even if callers must wait for it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l output-in-errors -d 'If the server exits during a Hit, add its last output to the caller\'s error'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l live-stacks -d 'Hold a crashed or hung server to get its stacks; this is the default'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l live-stacks -d 'Hold a crashed server for a snapshot of its stacks; this is the default'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-live-stacks -d 'Do not hold a crashed server, and install no signal handlers in C or C++'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l sandbox -d 'Run the program without your files, variables and network'
@@ -173,6 +173,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l compare -d 'With --methods: list the changes that can break the callers of an old release' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interface -d 'Name the main interface of the generated code [default: Server]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l package -d 'Put the generated Java in this package [default: none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l import-from -d 'Import zhit\'s client from this Java package, or from a module such as ./zhit.mjs' -r
@@ -368,7 +369,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'Stop 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l full-trial -d 'Never shorten a new release\'s trial, even if callers must wait for it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l output-in-errors -d 'If the server exits during a Hit, add its last output to the caller\'s error'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l live-stacks -d 'Hold a crashed or hung server to get its stacks; this is the default'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l live-stacks -d 'Hold a crashed server for a snapshot of its stacks; this is the default'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-live-stacks -d 'Do not hold a crashed server, and install no signal handlers in C or C++'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l sandbox -d 'Run the program without your files, variables and network'
@@ -436,6 +437,7 @@ json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts in turn, waiting for each host\'s trials to end'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout-only -d 'Reread the layout, but replace only servers whose settings have changed'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l allow-breaking -d 'Admit a release that can break callers, such as one that removes a method'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l strict -d 'Also wait for trials, and exit with 3 if anything at all is left out'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l no-strict -d 'Succeed even if a process needs a restart, or something is left out'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l json -d 'Short for --format json'
