@@ -212,14 +212,6 @@ impl Sandbox {
         })
     }
 
-    /// Like [`enclose`](Self::enclose), for a server.
-    ///
-    /// # Errors
-    /// A system error, as a message for the user.
-    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<SandboxEntry, String> {
-        self.enclose(command, role)
-    }
-
     fn further_grants(&self, role: Role<'_>, home: &Home) -> Vec<PathGrant> {
         match role {
             Role::Program { scratch, .. } => vec![Grant::Write.for_path(scratch)],

@@ -100,6 +100,8 @@ pub enum Symptom {
     },
     /// The process asks to be replaced.
     Retires,
+    /// The process's sandbox denies it this file, which has been replaced.
+    LostFile(String),
 }
 
 /// How a message is reported.
@@ -258,6 +260,10 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
         }
         Symptom::Retires => {
             let text = format!("{name} asked to be replaced; starting another one");
+            Remedy::if_news(Event::Retired, Level::Info, text)
+        }
+        Symptom::LostFile(path) => {
+            let text = format!("{path} was replaced, and {name} cannot read the new file; starting another one");
             Remedy::if_news(Event::Retired, Level::Info, text)
         }
         Symptom::AcceptTestWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),

@@ -270,6 +270,9 @@ pub struct ServerProcess {
     /// Which release it runs. The worker's first is 1, and each reload or edit adds one.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub release: u32,
+    /// A hash of its executable or Python module, if the worker knows it.
+    #[n(7)]
+    pub build: Option<u32>,
 }
 
 wire_enum! {

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 # #include "constants.py"
 # #include "state.py"
 # #include "serve.py"
+# #include "build.py"
 # #include "context.py"
 # #include "threaded_server.py"
 # #include "lasting_server.py"

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
 from typing import Any, Literal, NamedTuple, NoReturn, overload
 
+from .build import _build
 from .constants import KEPT_BYTES, UNLIMITED_STACK_BYTES
 from .context import _find_memory
 from .crashes import _crashes
@@ -111,6 +112,7 @@ def serve(
     if not _takes_nothing(open) or (teardown and not _takes_nothing(teardown)):
         with contextlib.suppress(ImportError, PermissionError):
             import inspect  # noqa: F401 - `_with_resource` needs it, and `setup` may drop the right to read it
+    _build.identify(call)
     control = os.environ.pop("ZHIT_TEMPLATE", None)
     with forked(int(control)) if control else contextlib.nullcontext():
         _serve(library, address)
@@ -121,6 +123,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     inherited = find_listener()
     if (_memory := _find_memory()) is not None:
         os.set_inheritable(_memory, False)  # Children of the library must not get it.
+    _build.announce(_memory)
     _crashes.hold(_memory)  # A copy of a template had no memory when it imported this file.
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)

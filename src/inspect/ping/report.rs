@@ -4,16 +4,17 @@
 //! at the end, as in ping(8). In JSON, each ping is an object (`"kind":"probe"`), and another one follows at the end
 //! (`"kind":"summary"`). Times are in milliseconds.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
+use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerProcess, ServerState};
 use zhit_core::protocol::{Moment, Term};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
 use super::broadcasts::Broadcast;
-use crate::inspect::query::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
+use crate::inspect::query::hosts::{OFF, SlotCounts, build_of, drain_of, idle_slots, object, peak_memory, problem};
 use crate::inspect::query::inquiry::Answer;
 use crate::inspect::query::pools::pools_of;
 use crate::inspect::query::troubles::{self, SERVERS, dead_pools, trouble};
@@ -289,9 +290,13 @@ fn sandbox_of(pool: &str, pong: &Pong) -> Cell {
     }
 }
 
-/// One row per worker. The STATE column appears only if a worker has something to show there.
+/// One row per worker. The columns BUILD and STATE appear only if a worker has something to show there.
 fn table(pong: &Pong, screen: Screen) -> String {
     let mut headings = vec!["WORKER", "POOL", ">PID", ">SLOTS", ">IDLE", ">BUSY", ">HEARTBEAT"];
+    let has_builds = has_builds(pong);
+    if has_builds {
+        headings.push("BUILD");
+    }
     let has_state = pong.workers.iter().any(|worker| state(worker).is_some());
     if has_state {
         headings.push("STATE");
@@ -311,21 +316,41 @@ fn table(pong: &Pong, screen: Screen) -> String {
             worker.busy.to_string().into(),
             format!("{} ago", silence(worker)).into(),
         ];
+        cells.extend(has_builds.then(|| builds(&worker.processes.list)));
         let ok = has_state.then(|| "ok".into());
         cells.extend(state(worker).or(ok));
         table.row(cells);
     }
     let spare: &[&str] = if has_state {
-        &["HEARTBEAT", "SLOTS", "IDLE", "BUSY"]
+        &["HEARTBEAT", "SLOTS", "IDLE", "BUSY", "BUILD"]
     } else {
         &[]
     };
     table.without_spare(spare, screen).render(screen)
 }
 
+fn has_builds(pong: &Pong) -> bool {
+    let mut all = pong.workers.iter().flat_map(|worker| &worker.processes.list);
+    all.any(|process| process.build.is_some())
+}
+
+/// The builds that these processes run. There are several during a reload.
+fn builds(processes: &[ServerProcess]) -> Cell {
+    let all: BTreeSet<_> = processes.iter().filter_map(build_of).collect();
+    if all.is_empty() {
+        "-".into()
+    } else {
+        Vec::from_iter(all).join(",").into()
+    }
+}
+
 /// Formats one row per server process, across all workers. Processes that are not serving come first.
 fn process_table(pong: &Pong) -> Table {
-    let mut table = Table::new(&["SERVER", ">PID", ">BUSY", ">HITS", ">MEMORY", "STATE"]);
+    let has_builds = has_builds(pong);
+    let mut headings = vec!["SERVER", ">PID", ">BUSY", ">HITS", ">MEMORY"];
+    headings.extend(has_builds.then_some("BUILD"));
+    headings.push("STATE");
+    let mut table = Table::new(&headings);
     let workers = pong.workers.iter();
     let all = workers.flat_map(|worker| worker.processes.list.iter().map(|process| (worker.worker, process)));
     let mut all: Vec<_> = all.collect();
@@ -337,14 +362,16 @@ fn process_table(pong: &Pong) -> Table {
         } else {
             Paint::Warn
         };
-        table.row(vec![
+        let mut cells = vec![
             format!("{worker} #{}", process.number).into(),
             if_running(process.pid.to_string()),
             process.busy.to_string().into(),
             if_running(process.hits.to_string()),
             if_running(size(process.memory_bytes)),
-            Cell::painted(process.state.name(), paint),
-        ]);
+        ];
+        cells.extend(has_builds.then(|| builds(&[**process])));
+        cells.push(Cell::painted(process.state.name(), paint));
+        table.row(cells);
     }
     if let hidden @ 1.. = all.len().saturating_sub(PROCESSES_SHOWN_MAX) {
         table.row(vec![format!("and {hidden} more; --format json lists all").into()]);

@@ -198,7 +198,13 @@ fn process_object(process: &ServerProcess) -> Value {
         "hits": process.hits,
         "memory_bytes": process.memory_bytes,
         "release": (process.release != 0).then_some(process.release),
+        "build": build_of(process),
     })
+}
+
+/// The hash of the code that a server runs, if its worker knows it.
+pub(crate) fn build_of(process: &ServerProcess) -> Option<String> {
+    process.build.map(|build| format!("{build:08x}"))
 }
 
 /// Number of the worker's slots that can take a new Hit now.

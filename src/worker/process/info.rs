@@ -13,6 +13,7 @@ use super::last_output::{OutputUser, SharedLastOutput};
 use super::memory::LoanMemory;
 use crate::os::{Snapshot, clock, start_ticks};
 use crate::runtime::state::ServedHit;
+use crate::sandbox::Granted;
 use crate::sync;
 use crate::worker::handler::MemoryGuard;
 
@@ -21,6 +22,8 @@ pub(crate) struct ProcessInfo {
     pub(crate) start_ticks: u64,
     /// Whether it runs in a sandbox. If so, zhit does not trust its account of what it ran.
     pub(crate) is_sandboxed: bool,
+    /// The files that its sandbox allows.
+    pub(crate) granted: Option<Arc<Granted>>,
     /// Whether it is held at a crash. Unset with `--no-live-stacks`, and in a sandbox.
     pub(crate) has_live_stacks: bool,
     pub(crate) debugger: Debugger,
@@ -59,6 +62,7 @@ impl ProcessInfo {
             pid,
             start_ticks: start_ticks(pid).unwrap_or(0),
             is_sandboxed: false,
+            granted: None,
             has_live_stacks: false,
             debugger: Debugger::new(pid),
             memory,

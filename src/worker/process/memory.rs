@@ -34,6 +34,8 @@ const MAY_STOP: usize = 4;
 const TRACEBACK_PIPE: usize = 11;
 /// The byte offset of the tables for the request `all`.
 const BLOCKS: usize = 12;
+/// A Python server's checksum of its module in the low half. The word is 0 if it has none.
+const BUILD: usize = 13;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -114,6 +116,12 @@ impl LoanMemory {
     /// Whether the server uses `zhit.h`, whatever its version.
     pub fn is_native(&self) -> bool {
         !matches!(self.words.load(VERSION), 0 | u64::MAX)
+    }
+
+    /// The build that a Python server has announced.
+    pub fn build(&self) -> Option<u32> {
+        let word = self.words.load(BUILD);
+        (word != 0).then_some(word as u32)
     }
 
     /// Whether the server asks to be replaced.

@@ -14,6 +14,7 @@ use crate::os::{Waker, clock};
 use crate::sandbox::Sandbox;
 use crate::sync;
 use crate::worker::crashes::CrashReports;
+use crate::worker::process::builds::Builds;
 use crate::worker::{FixedOptions, Foreground};
 
 /// The servers of a worker.
@@ -30,6 +31,7 @@ pub struct Servers {
     /// Tests pass their own clock.
     pub(super) clock: fn() -> Moment,
     state: Mutex<State>,
+    pub(super) builds: Mutex<Builds>,
 }
 
 impl Servers {
@@ -75,6 +77,7 @@ impl Servers {
         let context = Arc::new(context);
         Ok(Arc::new(Self {
             state: Mutex::new(State::new(Arc::clone(&context))),
+            builds: Mutex::default(),
             context,
             waker,
             refusal,

@@ -1,5 +1,7 @@
 //! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
 
+use std::collections::BTreeMap;
+
 use zhit_core::fleet::{ServerId, TemplateId, VersionStatus};
 use zhit_core::health::ServerCondition;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
@@ -12,6 +14,7 @@ use super::history;
 use super::readiness::Readiness;
 use super::servers::Servers;
 use super::state::State;
+use crate::sync;
 use crate::worker::handler;
 
 impl Servers {
@@ -95,6 +98,9 @@ impl Servers {
     ) -> Processes {
         let now = (self.clock)();
         let (_, last_memory_kill) = handler::memory_kills();
+        let processes: Vec<_> =
+            self.read(|state| state.entries.values().filter_map(|one| one.process.clone()).collect());
+        let builds = sync::lock(&self.builds).of(&processes);
         self.read(|state| {
             let mut history = state.history.describe(now);
             if state.wanted.is_none()
@@ -103,7 +109,7 @@ impl Servers {
                 history.last = Some(history::memory_kill(now.since(killed_at)));
             }
             Processes {
-                list: state.list_processes(process_of),
+                list: state.list_processes(process_of, &builds),
                 unstarted: state.unstarted(),
                 stuck: state.stuck.len() as u32,
                 is_exiting: self.context.is_ending(),
@@ -138,7 +144,11 @@ impl State {
         overdue > 0 && overdue >= self.fleet().policy().slots as usize
     }
 
-    fn list_processes(&self, process_of: impl Fn(ServerId) -> Option<(u32, u64)>) -> Vec<ServerProcess> {
+    fn list_processes(
+        &self,
+        process_of: impl Fn(ServerId) -> Option<(u32, u64)>,
+        builds: &BTreeMap<u32, u32>,
+    ) -> Vec<ServerProcess> {
         let listed = self.fleet().summaries().filter_map(|summary| {
             let process = process_of(summary.id);
             if process.is_none() && !self.starts_processes() {
@@ -152,6 +162,7 @@ impl State {
                 busy: summary.open,
                 hits: summary.begun,
                 memory_bytes,
+                build: builds.get(&pid).copied(),
                 release: u32::try_from(summary.version).unwrap_or(u32::MAX),
             })
         });
