@@ -224,7 +224,12 @@ def test_the_constructor_is_listed_if_it_receives_the_arguments_of_open():
     class Keeper(Promised): ...
 
     parameters = [{"name": "path", "type": "text"}]
-    assert annotated.describe(Opened)["constructor"] == {"name": "__init__", "parameters": parameters, "more_keywords": True, "result": "any"}
+    assert annotated.describe(Opened)["constructor"] == {
+        "name": "__init__",
+        "parameters": parameters,
+        "more_keywords": True,
+        "result": "any",
+    }
     assert annotated.describe(Shop)["constructor"]["parameters"] == []
     assert not annotated.describe(Keeper).get("constructor", {}).get("more")
     assert "constructor" not in annotated.describe(Opened, has_factory=True)

@@ -159,7 +159,11 @@ def test_a_field_gets_its_default_unless_the_caller_sets_it(page):
 
 @pytest.mark.parametrize(
     ("field", "problem"),
-    [("parts = 7", "the default of parts must be a list"), ("parts = [{}, {}]", "contains itself without end"), ("parts = {{", "write JSON")],
+    [
+        ("parts = 7", "the default of parts must be a list"),
+        ("parts = [{}, {}]", "contains itself without end"),
+        ("parts = {{", "write JSON"),
+    ],
 )
 def test_a_wrong_default_of_a_field_is_refused_at_startup(site, program, field, problem):
     assert site.start(program, log="invalid", env={"FIELD": field}).wait(PATIENCE) == 1

@@ -93,7 +93,9 @@ class Kind:
     def declaration(self, is_cpp: bool) -> str:
         if self.form in ENUMS:
             members = list(map("{} = {}".format, self.keys, self.numbers))
-            return f"enum class {self.name} {{ {', '.join(members)} }};" if is_cpp else f"class {self.name}({self.form}): {'; '.join(members)}"
+            return (
+                f"enum class {self.name} {{ {', '.join(members)} }};" if is_cpp else f"class {self.name}({self.form}): {'; '.join(members)}"
+            )
         if is_cpp:
             return f"struct {self.name} {{ {' '.join(f'{part.spell(True)} {key};' for key, part in zip(self.keys, self.parts))} }};"
         default = "" if self.form == "TypedDict" else f" = {DEFAULT}"

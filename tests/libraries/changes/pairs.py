@@ -70,7 +70,11 @@ class Signature(Side):
             *[(*all_, Parameter("added", DEFAULT, True))] * 2,
         ]
         news = [replace(old, parameters=tuple(sorted(each, key=lambda one: one.has_default))) for each in lists]
-        news += [replace(old, name=f"renamed{number}"), replace(old, positional=1 - old.positional), replace(old, keywords=1 - old.keywords)]
+        news += [
+            replace(old, name=f"renamed{number}"),
+            replace(old, positional=1 - old.positional),
+            replace(old, keywords=1 - old.keywords),
+        ]
         news.append(replace(old, takes_args=not old.takes_args) if dice.random() < 0.5 else replace(old, takes_kwargs=not old.takes_kwargs))
         return old, dice.choice(news)
 

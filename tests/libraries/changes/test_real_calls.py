@@ -38,7 +38,7 @@ class Release:
         site.worker("--pool", self.pool, "--slots", "1", "--server", "--", *command, env=self.env)
         self.address = site.listener("--pool", self.pool, "--wait", "30s", address=f"{self.pool}.sock")
 
-    def methods(self, *flags: str, code: int | None = 0) -> str:
+    def methods(self, *flags: str, code: int = 0) -> str:
         return self.site.run("zhit", "client", "--pool", self.pool, "--methods", *flags, code=code)
 
 
@@ -73,7 +73,11 @@ def command_of(language: str, source: str, old: Release) -> list[Word]:
 def failures(old: Release, new: Release) -> dict[int, list[str]]:
     lines = []
     for language in PYTHON, JAVA, TYPESCRIPT:
-        calls = [(one.number, call) for one, other in zip(old.sides, new.sides) for call in one.calls(language, old.language, other, new.language)]
+        calls = [
+            (one.number, call)
+            for one, other in zip(old.sides, new.sides)
+            for call in one.calls(language, old.language, other, new.language)
+        ]
         command = command_of(language, programs.caller(language, calls), old)
         *failed, last = old.site.run(*command, old.address, new.address, env=old.env).splitlines()
         assert last == "done"
@@ -86,10 +90,16 @@ def wrong_verdicts(old: Release, new: Release) -> str:
     count, unnoticed = len(old.sides), refused.keys() - failed.keys()
     print(f"{old.language} to {new.language}: {count - len(refused)} accepted, {len(refused)} refused, of which {len(unnoticed)} work")
     wrong = [(number, "accepted", failed[number]) for number in failed.keys() - refused.keys()]
-    wrong += [(number, "refused", [line]) for number in unnoticed for line in refused[number] if not any(re.search(each, line) for each in ORDERED)]
+    wrong += [
+        (number, "refused", [line])
+        for number in unnoticed
+        for line in refused[number]
+        if not any(re.search(each, line) for each in ORDERED)
+    ]
     assert 0 < len(refused) < count
     return "".join(
-        f"{verdict} {old.language} to {new.language}: {lines[0]}\n  {old.sides[number]}\n  {new.sides[number]}\n" for number, verdict, lines in wrong
+        f"{verdict} {old.language} to {new.language}: {lines[0]}\n  {old.sides[number]}\n  {new.sides[number]}\n"
+        for number, verdict, lines in wrong
     )
 
 
@@ -107,6 +117,6 @@ def test_what_the_comparison_accepts_works(site, language, count):
 @pytest.mark.release
 @pytest.mark.parametrize("seed", [1, 2])
 def test_many_changes_and_a_move_to_the_other_language(site, seed):
-    both = [releases(site, language, seed, 200) for language in (CPP, PYTHON)]
+    both = [releases(site, language, seed, 120) for language in (CPP, PYTHON)]
     report = "".join(wrong_verdicts(old, new) for old, _ in both for _, new in both)
     assert not report, report

@@ -141,8 +141,8 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
            zhitm_parse_table_(&parser, &service->methods, user->methods) &&
            zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
            zhitm_check_broadcasts_(&service->broadcasts) && zhitm_check_defaults_(service, &service->records) &&
-           zhitm_check_defaults_(service, &service->methods) &&
-           zhitm_check_defaults_(service, &service->broadcasts) && zhitm_check_docs_(service);
+           zhitm_check_defaults_(service, &service->methods) && zhitm_check_defaults_(service, &service->broadcasts) &&
+           zhitm_check_docs_(service);
 }
 
 #ifndef _WIN32
