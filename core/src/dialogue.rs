@@ -90,7 +90,7 @@ pub trait Line {
     fn kill_after(&self) -> Option<Duration>;
     /// When a debugger last held the server.
     fn held_at(&self, now: Moment) -> Option<Moment>;
-    /// Whether zhit's own debugger is reading the server's stacks, in which case the server already counts as hung.
+    /// Whether zhit is taking a snapshot of the server, in which case the server already counts as hung.
     fn is_being_read(&self) -> bool;
 
     /// Tells the worker what its server has done.

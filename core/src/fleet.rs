@@ -111,6 +111,9 @@ pub enum Event {
     PlaceFreed,
     /// The server answered a broadcast, or no longer needs to.
     BroadcastEnded,
+    /// The process has announced a fatal signal. It gets no further Hit, but `Failed` follows only once it has exited,
+    /// so that its successor meets none of its locks. This is news the first time, unless the server is starting.
+    Crashed,
     /// The process exited, or the address does not answer. This is news if the server failed so soon that the next
     /// start must wait.
     Failed,

@@ -127,6 +127,8 @@ struct Server {
     replied: u32,
     /// Whether it has begun a request since its last start.
     has_run: bool,
+    /// Whether its process has announced a crash since its last start.
+    has_crashed: bool,
     /// Whether this server is a spare, which waits until its predecessor is worn out.
     is_spare: bool,
     /// When the server started, or when the pace was last measured.
@@ -252,6 +254,9 @@ impl Position {
             }
             Event::PlaceKept => server.unended += 1,
             Event::PlaceFreed => server.unended = server.unended.saturating_sub(1),
+            Event::Crashed if has_started && server.state != State::Starting => {
+                return !std::mem::replace(&mut server.has_crashed, true);
+            }
             Event::Failed => return self.on_failed(now, id, out),
             Event::Hung if is_in_use => {
                 self.record.on_hung(server.replied > 0);
@@ -377,6 +382,7 @@ impl Position {
             server.replied = 0;
             server.unended = 0;
             server.has_run = false;
+            server.has_crashed = false;
             server.since = now;
         }
         server.is_spare &=
@@ -593,7 +599,7 @@ impl Position {
     /// `left` is the server that it is moving away from. In the rank, `order` takes precedence over load.
     pub(super) fn vacant(&self, left: Option<ServerId>, order: usize) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
-        let server = self.servers.get(&id)?;
+        let server = self.servers.get(&id).filter(|server| !server.has_crashed)?;
         let taken = (server.open + server.unended + self.stuck).saturating_sub(u32::from(left == Some(id)));
         // A server on trial ranks first, because the other positions are waiting for the trial's result.
         (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, self.open_hits()), id))
@@ -607,7 +613,7 @@ impl Position {
     /// How many concurrent Hits the current server can handle.
     pub(super) fn places(&self) -> u32 {
         let current = self.current().and_then(|id| self.servers.get(&id));
-        current.map_or(0, |server| {
+        current.filter(|server| !server.has_crashed).map_or(0, |server| {
             self.policy.slots.saturating_sub(server.unended + self.stuck)
         })
     }

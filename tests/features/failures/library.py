@@ -46,6 +46,13 @@ zhit_signal_handler_ signal(int number, zhit_signal_handler_ handler) {
     return must_lose_change && must_lose_change-- ? NULL : ssignal(number, handler);
 }
 
+/* Can keep a crashed process between its announcement and its stop, as a busy machine does for a moment. */
+static volatile int must_linger;
+int raise(int number) {
+    if (number == SIGSTOP && must_linger) fputs("lingers\n", stderr), never_returns();
+    return pthread_kill(pthread_self(), number);
+}
+
 static void call(void *state, zhit_hit *hit) {
     const char *request = zhit_read_all(hit, NULL), *text = strchr(request, ' ');
     if (text) fprintf(stderr, "%s\n", text + 1);
@@ -56,6 +63,7 @@ static void call(void *state, zhit_hit *hit) {
     if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
     if (!strcmp(request, "hide")) prctl(PR_SET_DUMPABLE, 0);
     if (!strcmp(request, "render")) renders(strdup("/orders/42"), without_dump("the key"));
+    if (!strcmp(request, "linger")) must_linger = 1;
     if (!strcmp(request, "lose")) must_lose_change = 1;
     if (!strcmp(request, "null")) dereferences_null();
     if (!strcmp(request, "recurse")) recurses("");

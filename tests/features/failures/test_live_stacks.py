@@ -6,12 +6,15 @@ import os
 import re
 import resource
 import shutil
+import signal
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+import zhit
 from support import Site, eventually
 
 from .library import ask, loss, report, server, with_default_core_limit, without_core_files
@@ -124,6 +127,18 @@ def test_no_other_hit_replies_after_the_crash(site: Site) -> None:
         other = threads.submit(loss, address, "outlive")
         eventually("the other request runs", lambda: "awaiting the crash" in site.log("worker"))
         assert "SIGSEGV" in loss(address, "null") and "SIGSEGV" in other.result()
+
+
+def test_a_process_that_has_announced_its_crash_gets_no_new_hit(site: Site) -> None:
+    address = serve(site, "--processes", "2", "--slots", "8", path=with_gdb(site, "echo '#0 frame'"))
+    with zhit.Hit(address) as crashing, ExitStack() as others, ThreadPoolExecutor() as threads:
+        crashed = crashing.ask("linger")
+        lost = threads.submit(crashing.ask, "null")
+        eventually("the crash is announced", lambda: "lingers" in site.log("worker"))
+        # Each Hit stays open, so that the crashed process is the less busy one.
+        pids = {others.enter_context(zhit.Hit(address)).ask("pid") for _ in range(4)}
+        assert crashed not in pids and len(pids) == 1 and not lost.done()
+        os.kill(int(crashed), signal.SIGKILL)
 
 
 def test_a_server_dies_of_its_signal_even_if_the_handler_is_entered_again(site: Site) -> None:

@@ -34,6 +34,19 @@ fn hits_go_to_the_least_busy_process_that_has_a_place() {
 }
 
 #[test]
+fn a_process_that_has_announced_its_crash_gets_no_hit_and_no_successor_until_it_exits() {
+    let mut bench = two(Policy { slots: 2, ..POLICY });
+    let crashed = |bench: &mut Bench| bench.fleet.on(Moment::ZERO, 2, Event::Crashed, &mut bench.out);
+    assert_eq!([crashed(&mut bench), crashed(&mut bench)], [true, false]);
+    assert_eq!((bench.tick(5000), bench.fleet.places()), (vec![], 2));
+    assert_eq!([5000; 3].map(|now| bench.claim(now)), [Some(3), Some(3), None]);
+    bench.fails(5001, 2);
+    assert_eq!(bench.tick(5001), [Action::Start(2)]);
+    bench.works(5002, 2);
+    assert_eq!((bench.claim(5002), bench.fleet.places()), (Some(2), 4));
+}
+
+#[test]
 fn a_hit_that_has_lost_its_process_can_use_the_next_one_in_the_same_place() {
     let mut bench = two(OWN);
     assert_eq!([1, 1].map(|now| bench.claim(now)), [Some(2), Some(3)]);

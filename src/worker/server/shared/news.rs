@@ -130,6 +130,7 @@ impl Servers {
                 state.on_server_event(event);
             }
             state.replace_retiring();
+            state.avoid_crashed();
             state.close_old_spares();
             // Recount, because the count is stored in the first position, and a reload with `--preload` replaces that
             // position.

@@ -16,6 +16,7 @@ use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use crate::layout::ServerAddress;
 use crate::sandbox::explain;
+use crate::worker::process::info::ProcessInfo;
 use crate::worker::process::memory::LoanMemory;
 
 impl State {
@@ -134,6 +135,22 @@ impl State {
         }
         for id in retiring {
             self.on_symptom(id, Symptom::Retires);
+        }
+    }
+
+    /// Keeps Hits away from each process that has announced a crash, and sends away those that it has not accepted. It
+    /// may take seconds to die, for example while the kernel writes its core file.
+    pub(super) fn avoid_crashed(&mut self) {
+        let has_crashed = |process: &Arc<ProcessInfo>| process.crash().is_some();
+        let entries = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.process.as_ref().is_some_and(has_crashed));
+        let crashed: Vec<_> = entries.map(|(id, entry)| (*id, entry.endpoint.clone())).collect();
+        for (id, endpoint) in crashed {
+            if self.on_event(id, Event::Crashed) {
+                self.tasks().extend(endpoint.map(Task::MoveWaiting));
+            }
         }
     }
 
