@@ -149,7 +149,9 @@ class Typed(Side):
                 yield f"expect({self.kind!r}.holds({result}, {server == CPP}))" if caller == PYTHON else result
             return
         for index in range(len(self.kind.samples(server == CPP))):
-            yield call(caller, method, x=call(caller, f"old.sample{self.number}", index=index))
+            sample = call(caller, f"old.sample{self.number}", index=index)
+            is_option = (caller, server, self.kind.form) == (JAVA, CPP, "optional")
+            yield call(caller, method, x=f"new Api.M{self.number}Options().x({sample})" if is_option else sample)
         if caller == PYTHON and server == CPP:
             omitted = [key for key, part in zip(self.kind.keys, self.kind.parts) if part.has_default or part.form == "optional"]
             yield from (f"{method}(x=without(old.sample{self.number}(0), {key!r}))" for key in omitted)
