@@ -22,6 +22,8 @@ PYTHON_PATH = f"{ROOT / 'python'}:{Path(__file__).parents[1]}"
 # The refusals that these callers may not notice, each with the row of the table that orders it.
 ORDERED = {
     "the result can be a B": "a result can hold what the old type could not",
+    r'"x" changed from .*\] to set<': "an argument accepts less: a set drops order and duplicates",
+    r'"x" changed from uint8\[': "an argument accepts less: only uint8[] takes bytes",
 }
 
 
