@@ -24,6 +24,7 @@ ORDERED = {
     "the result can be a B": "a result can hold what the old type could not",
     r'"x" changed from .*\] to set<': "an argument accepts less: a set drops order and duplicates",
     r'"x" changed from uint8\[': "an argument accepts less: only uint8[] takes bytes",
+    " to float, which accepts less": "an argument accepts less: a float rounds large integers",
 }
 
 
