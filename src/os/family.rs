@@ -93,6 +93,12 @@ pub fn copies() -> MutexGuard<'static, BTreeSet<u32>> {
     sync::lock(&COPIES)
 }
 
+/// The leaders that are bare templates. They start nothing but copies, which carry their mark.
+pub fn bare_templates() -> MutexGuard<'static, BTreeSet<u32>> {
+    static TEMPLATES: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
+    sync::lock(&TEMPLATES)
+}
+
 /// The adopted processes, except the [`copies`]. The kernel makes them children of the main thread, which starts no
 /// processes itself. Returns `None` if this kernel does not list children.
 fn adopted() -> Option<BTreeSet<u32>> {
@@ -343,14 +349,16 @@ pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
 }
 
 /// Whether `leader` is the only possible ancestor of this orphan. That is the case if the orphan is older than all
-/// other handlers, and older than all processes that outlive their handlers.
-fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
+/// other handlers, and older than all processes that outlive their handlers. The [`bare_templates`] count only if
+/// the orphan `has_mark`.
+fn is_only_of(leader: u32, orphan: u32, has_mark: bool, orphans: &BTreeSet<u32>) -> bool {
     let Some(started) = start_ticks(orphan) else {
         return false;
     };
     let is_older = |pid: &u32| start_ticks(*pid).is_some_and(|ticks| ticks <= started);
+    let may_be_ancestor = |pid: &&u32| is_older(pid) && (has_mark || !bare_templates().contains(pid));
     ADOPTS_ONLY_OURS.load(Ordering::Relaxed)
-        && leaders().iter().filter(|pid| is_older(pid)).eq([&leader])
+        && leaders().iter().filter(may_be_ancestor).eq([&leader])
         && !orphans
             .iter()
             .any(|pid| *pid != orphan && is_older(pid) && outlives_handler(*pid))
@@ -553,7 +561,8 @@ impl Family {
                 // switch users, such as `sudo`, do not pass on the variable that requests this.
                 variables => {
                     let is_known = || variables.is_some() || is_protected(*pid);
-                    let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, &orphans);
+                    let has_mark = variables.as_ref().is_some_and(|variables| !variables.owner.is_empty());
+                    let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, has_mark, &orphans);
                     is_in_group() || holds_one_of(*pid, pipes) || leader.is_some_and(is_only_ours)
                 }
             };

@@ -85,6 +85,13 @@ def test_servers_are_new_interpreters_if_something_foreign_runs_at_the_start(sit
         equal(sorted((site.folder / "starts").read_text()), ["1", "2"])
 
 
+def test_a_wrapper_of_python_runs_for_each_server(site):
+    site.write("python", f'#!/bin/sh\nDEVICE=$ZHIT_PROCESS exec {sys.executable} "$@"\n').chmod(0o755)
+    user = User(site, "'probe:Probe', processes=2")
+    user(f"setattr(sys, 'executable', '{site.folder}/python') or pool.start()")
+    equal(user("sorted(pool.ask_all('ask', 'os.environ[\"DEVICE\"]').results.values())"), ["1", "2"])
+
+
 def site_packages(site):
     """Makes servers use a virtual environment of their own, and returns its packages. The folder `first` leads their path."""
     site.run(sys.executable, "-m", "venv", "--without-pip", "venv")
@@ -145,9 +152,9 @@ def test_a_reload_starts_a_new_template_and_an_edit_a_new_pool(site):
     equal(len({*templates, template_of(later)}), 3)
 
 
-def test_a_daemon_that_a_copy_forks_ends_with_that_copy(site):
+def test_the_daemons_of_a_copy_end_with_it(site):
     source = """
-import os, time
+import os, subprocess, time
 def start():
     reader, writer = os.pipe()
     if not (child := os.fork()):
@@ -158,14 +165,17 @@ def start():
         os.closerange(0, 1000)
         time.sleep(1000)
     os.waitpid(child, 0)
-    return int(os.read(reader, 100))
+    null = subprocess.DEVNULL
+    unmarked = subprocess.Popen(["/bin/sleep", "1000"], env={}, start_new_session=True, stdin=null, stdout=null, stderr=null)
+    return int(os.read(reader, 100)), unmarked.pid
 """
     site.write("daemons.py", source)
     user = User(site, "'probe:Probe', processes=1")
-    daemon = run(user, "__import__('daemons').start()")
+    daemon, unmarked = run(user, "__import__('daemons').start()")
     eventually("the daemon has closed its files", lambda: not os.listdir(f"/proc/{daemon}/fd"))
     replace_server(user)
     wait_for_end(daemon)
+    wait_for_end(unmarked)
 
 
 # Each program leaves "saved" in the file {name} when its server exits. The logger keeps `thing` in a cycle that the template made.

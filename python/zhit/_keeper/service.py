@@ -62,10 +62,11 @@ class Service:
         keeper_socket = os.path.join(folder, SERVER_SOCKET)
         if "sandbox" in plan:
             flags, keeper_socket = [*flags, *plan["sandbox"]["flags"], f"--keeper-socket={keeper_socket}"], INHERITED
+        wish = {} if _is_script(plan["server"][0]) else {BARE_TEMPLATE: "wanted"}  # A wrapper expects to run for each server.
         self.process = subprocess.Popen(
             [self._program, "serve", *flags, "--", *plan["server"], keeper_socket],
             cwd=plan["directory"],
-            env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname(), BARE_TEMPLATE: "wanted"},
+            env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname(), **wish},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -123,3 +124,9 @@ class Service:
     def _run(self, *words: str) -> bytes:
         command = [self._program, *words]
         return subprocess.run(command, env=self._environment, capture_output=True, timeout=COMMAND_SECONDS, check=False).stdout
+
+
+def _is_script(path: str) -> bool:
+    with contextlib.suppress(OSError), open(path, "rb") as file:
+        return file.read(2) == b"#!"
+    return False

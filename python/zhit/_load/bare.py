@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import multiprocessing.resource_tracker  # Every server needs it, for _serve/shared_memory.py.
 import os
+import stat
 import sys
 import threading
 import time
@@ -32,7 +33,8 @@ _SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's o
 def fork_copies() -> QuickExit | None:
     """Becomes the bare template if the worker offers that. Returns each copy's exit, or None in a process that serves without a template."""
     offer = os.environ.pop(BARE_TEMPLATE, "")
-    if not offer.isdecimal():  # Needed by: 0.18.0, whose worker passes on the keeper's request instead of making an offer.
+    # Needed by: 0.18.0, whose worker passes on the keeper's request instead of a descriptor.
+    if not (offer.isdecimal() and _is_socket(int(offer))):
         return None
     if not _is_bare():
         with open(int(offer), "wb", buffering=0) as control, contextlib.suppress(ConnectionError):
@@ -41,8 +43,9 @@ def fork_copies() -> QuickExit | None:
     from zhit._load import quick_exit
 
     server._crashes.leave_pipe()
-    if memory := os.environ.pop("ZHIT_LEND", None):
-        os.close(int(memory))
+    if (memory := server._find_memory()) is not None:
+        os.close(memory)
+        del os.environ["ZHIT_LEND"]
     installation, shown = _Installation(), _ShownVariables()
     sys.path_importer_cache.clear()  # Each copy must list the directories itself.
     recording.first_report()
@@ -56,6 +59,13 @@ def fork_copies() -> QuickExit | None:
     _renew_modules()
     server._crashes.hold(server._find_memory())
     return own_exit
+
+
+def _is_socket(descriptor: int) -> bool:
+    """A wrapper may have closed it. The worker then notices that this process serves."""
+    with contextlib.suppress(OSError):
+        return stat.S_ISSOCK(os.fstat(descriptor).st_mode)
+    return False
 
 
 def _is_bare() -> bool:

@@ -94,7 +94,7 @@ impl Jumble {
             stops_first: random.below(4) == 0,
             belongs_to_hit: slots == 1,
             shrinking: (random.below(3) > 0).then_some(shrinking),
-            preload: (random.below(2) == 0).then_some(PRELOAD),
+            preload: [None, Some(PRELOAD), Some(BARE)][random.below(3) as usize],
             ..POLICY
         }
     }
@@ -207,15 +207,21 @@ impl Jumble {
 
     fn complete(&mut self, action: Action) {
         let is_unlucky = self.random.below(8) == 0;
+        let is_bare = server_of(action).is_some_and(|id| self.fleet.position(id).policy().preload == Some(BARE));
         match action {
             Action::Start(id) if is_unlucky => self.on(id, Event::Failed),
             Action::Start(id) => self.finish_start(id),
             Action::Stop(id) if is_unlucky => self.on(id, Event::Debugged),
             Action::Stop(id) | Action::Abort(id) | Action::Kill(id) => self.on(id, Event::Failed),
+            Action::Template(TemplateAction::Load(id)) if is_bare && self.random.below(8) == 0 => {
+                self.change(|fleet, _, _| fleet.on_declined(id));
+                self.pending.push(Action::Start(id));
+            }
             Action::Template(TemplateAction::Load(id)) => {
+                let has_failed = is_unlucky && !is_bare;
                 let template = self.change(|fleet, now, out| fleet.on_loaded(now, id, !is_unlucky, out));
                 self.templates.push(template);
-                if is_unlucky {
+                if has_failed {
                     self.on(id, Event::Failed);
                 }
             }

@@ -5,6 +5,7 @@ use std::os::fd::RawFd;
 use rustix::process::Signal;
 
 use super::checks::{self, Substitute};
+use crate::os::family::bare_templates;
 use crate::os::heritage::{Descriptor, other_threads};
 use crate::worker::crashes::Ending;
 use crate::worker::server::supervisor::channel::{Channel, Loading};
@@ -27,6 +28,9 @@ impl Template {
     pub(in crate::worker::server::supervisor) fn new(process: SupervisedProcess, loading: Loading, pid: u32) -> Self {
         if let Some(guard) = &process.info.guard {
             guard.on_template();
+        }
+        if loading.is_bare {
+            bare_templates().insert(process.leader.pid());
         }
         Self {
             channel: loading.channel,
