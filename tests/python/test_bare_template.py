@@ -181,14 +181,15 @@ def start():
 # Each program leaves "saved" in the file {name} when its server exits. The logger keeps `thing` in a cycle that the template made.
 KEEP = "\nimport logging; logging.root.thing = thing"
 SAVE = "import os\ndef save(*_, write=os.write, file=os.open('{name}', os.O_WRONLY | os.O_CREAT)): write(file, b'saved')\n"
+FILE = "import sys; sys.journal = open('{name}', 'w'); thing = sys.journal.write('saved')"  # In a cycle, Python itself may lose the text.
 EXITS = {
-    "file": "thing = open('{name}', 'w'); thing.write('saved')",
+    "file": FILE,
     "finalizer": SAVE + "class Thing: __slots__ = (); __del__ = save\nthing = Thing()",
     "generator": SAVE + "def wait(save):\n try: yield\n finally: save()\nthing = wait(save); next(thing)",
     "callback": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.ref(json.thing, save); thing = None",
     "proxy": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.proxy(json.thing, save); thing = None",
-    "frozen": "thing = open('{name}', 'w'); thing.write('saved'); import gc; gc.freeze(); gc.unfreeze()",
-    "old": "thing = open('{name}', 'w'); thing.write('saved'); import gc; gc.collect()",
+    "frozen": FILE + "; import gc; gc.freeze(); gc.unfreeze()",
+    "old": FILE + "; import gc; gc.collect()",
     "handler": SAVE + "import atexit; thing = atexit.register(save)",
     "thread": SAVE + "import threading as t; thing = t.Thread(target=lambda: save(t.main_thread().join())); thing.start()",
     "stdout": SAVE + "import sys, types; thing = sys.stdout = types.SimpleNamespace(flush=lambda once=[1]: once and save(once.pop()))",
