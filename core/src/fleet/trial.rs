@@ -65,9 +65,10 @@ pub(super) enum Gate {
 /// What the Hits of a new version have shown, and what is left of the old one.
 ///
 /// `failed` and `lost` only grow, and `old` only goes from a fallback to servers to nothing, so a refusal lasts until
-/// the next version, unless a Hit that is still open clears the losses. The positions rely on that: while anything is left of the old version, they neither restart a
-/// refused one nor give it Hits, and the `follows_` flags outlive a reload. Otherwise a second broken reload would let
-/// `--max-hits` retire the old servers that the first refusal had saved, and nothing could start them again.
+/// the next version, unless a Hit that is still open clears the losses. The positions rely on that: while anything is
+/// left of the old version, they neither restart a refused one nor give it Hits, and the `follows_` flags outlive a
+/// reload. Otherwise a second broken reload would let `--max-hits` retire the old servers that the first refusal had
+/// saved, and nothing could start them again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trial {
     next_hit_at: Moment,
@@ -207,7 +208,7 @@ impl Trial {
     }
 
     const fn keep_pace(&mut self) {
-        if let Credit::MayHurry = self.credit {
+        if matches!(self.credit, Credit::MayHurry) {
             self.credit = Credit::HasServed;
         }
     }
