@@ -264,7 +264,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
         }
         Symptom::LostFile(path) => {
             let text = format!("{path} was replaced, and {name} cannot read the new file; starting another one");
-            Remedy::if_news(Event::Retired, Level::Info, text)
+            Remedy::if_news(Event::Outdated, Level::Info, text)
         }
         Symptom::AcceptTestWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
     }

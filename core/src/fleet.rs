@@ -135,6 +135,8 @@ pub enum Event {
     WornOut,
     /// The server asked to be replaced, and receives no further Hits.
     Retired,
+    /// The server has lost a file through no fault of its own, and receives no further Hits.
+    Outdated,
 }
 
 /// How servers are replaced.

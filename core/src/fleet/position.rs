@@ -287,8 +287,8 @@ impl Position {
                 }
                 return self.replace(now, id, Parting::Ordinary, out) || policy.belongs_to_hit;
             }
-            Event::Retired if is_in_use => {
-                let parting = if server.begun > 0 {
+            Event::Retired | Event::Outdated if is_in_use => {
+                let parting = if server.begun > 0 || event == Event::Outdated {
                     Parting::Ordinary
                 } else {
                     Parting::RetiredUnused

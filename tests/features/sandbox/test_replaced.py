@@ -5,9 +5,8 @@ from __future__ import annotations
 import sys
 
 import pytest
-import zhit
 from preloaded import SANDBOX, Served
-from support import Site, eventually
+from support import ROOT, Site, eventually
 
 pytestmark = pytest.mark.needs("landlock")
 
@@ -21,6 +20,23 @@ class Prices:
     @classmethod
     def refresh(cls, path):
         return open(path).read()
+"""
+CALLER = """
+import os, pathlib, zhit
+from shop import Prices
+
+def replace(text):
+    pathlib.Path("new").write_text(text)
+    os.rename("new", path)
+
+path = os.path.abspath("prices")
+replace("1")
+with zhit.Pool(Prices, processes=1, sandbox=zhit.Sandbox(read=[path])) as pool:
+    pool.start()
+    replace("2")
+    print(*pool.ask_all(Prices.refresh, path).results.values())
+    replace("3")
+    print(pool.call(Prices.read, path))
 """
 
 
@@ -56,18 +72,10 @@ def test_a_server_retires_before_its_next_hit(site, flags):
     served.stop()
 
 
-def test_a_python_pool_gets_the_new_file_in_calls_and_broadcasts(site, monkeypatch):
-    site.write("replaced_prices.py", PRICES)
-    monkeypatch.syspath_prepend(site.folder)
-    prices = __import__("replaced_prices").Prices
-    path = str(site.write("prices", "1"))
-    with zhit.Pool(prices, processes=1, sandbox=zhit.Sandbox(read=[path])) as pool:
-        pool.start()
-        replace(site, "prices", "2")
-        assert list(pool.ask_all(prices.refresh, path).results.values()) == ["2"]
-        replace(site, "prices", "3")
-        assert pool.call(prices.read, path) == "3"
-    del sys.modules["replaced_prices"]
+def test_a_python_pool_gets_the_new_file_in_calls_and_broadcasts(site):
+    site.write("shop.py", PRICES)
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    assert site.run(sys.executable, site.write("caller.py", CALLER)).split() == ["2", "3"]
 
 
 @pytest.mark.parametrize("flags", [("--reset", ""), ("--warm", "1")], ids=["reused", "warm"])
