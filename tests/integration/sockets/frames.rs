@@ -93,24 +93,31 @@ fn types_of(manual: &str) -> BTreeSet<char> {
     manual.lines().filter_map(of_row).collect()
 }
 
-/// Starts a `zhit.h` server the way a worker would. Checks the first frame that it sends, and returns that frame's
-/// type.
-fn play_ready(manual: &str) -> char {
+/// Starts a server with methods the way a worker would. Checks the first two frames that it sends, and returns their
+/// types.
+fn play_ready(manual: &str) -> [char; 2] {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("server");
     let listener = UnixListener::bind(&path).expect("a socket");
-    let mut command = std::process::Command::new(support::site::server());
+    let mut command =
+        std::process::Command::new(compile("cc", "tests/features/reloads/releases.c", &["-Ilibraries/c"]));
     command.env("ZHIT_SERVER_SOCKET", &path).env("ZHIT_READY", "1");
+    command.env("ZHIT_INTERFACE", "1");
     let mut server = command
         .stdin(std::os::fd::OwnedFd::from(listener))
         .spawn()
         .expect("a server");
-    let frame = read(&mut connect(&path), 5);
+    let mut worker = connect(&path);
+    let (frame, head) = (read(&mut worker, 5), read(&mut worker, 5));
+    let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]);
+    let list = read(&mut worker, length as usize);
     server.kill().expect("a process");
     server.wait().expect("a child");
     let bytes: Vec<_> = frame.iter().map(|byte| format!("{byte:02x}")).collect();
     assert!(manual.contains(&format!("`{}`", bytes.join(" "))), "{bytes:?}");
-    frame[0].into()
+    let list: serde_json::Value = serde_json::from_slice(&list).expect("a list of methods");
+    assert_eq!(list["methods"][0]["name"], "release");
+    [frame[0].into(), head[0].into()]
 }
 
 /// Connects a caller with a label and a trace id before any worker is running. Checks the frames that the caller and
@@ -225,7 +232,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
 
     types.extend(play_label_and_wait());
     types.extend(play_verdict());
-    types.insert(play_ready(&manual));
+    types.extend(play_ready(&manual));
     assert_eq!(types, types_of(&manual), "every type of the table");
     any_pool.end_by(rustix::process::Signal::TERM).code(0);
     site.stop();
