@@ -81,7 +81,7 @@ class Kind:
             return members + ([f"{own}({sum(self.numbers)})"] if self.form == "Flag" else [])
         columns = [part.samples(is_cpp) for part in self.parts] * (2 if self.form == "array" else 1)
         rows = [[column[row % len(column)] for column in columns] for row in range(max(map(len, columns)))]
-        empty = {"optional": ["None"], "list": ["[]"]}.get(self.form, [])
+        empty = {"optional": ["None"], "list": ["[]"], "array": [] if is_cpp else ["[]"]}.get(self.form, [])
         if is_cpp:
             braces = {"map": '{{{{"key", {}}}}}', "array": "{{{{{}}}}}"}.get(self.form, "{{{}}}")
             return [own + braces.format(", ".join(row)) for row in rows] + [f"{own}()" for _ in empty]

@@ -156,6 +156,7 @@ class Typed(Side):
             omitted = [key for key, part in zip(self.kind.keys, self.kind.parts) if part.has_default or part.form == "optional"]
             yield from (f"{method}(x=without(old.sample{self.number}(0), {key!r}))" for key in omitted)
             yield from [f"{method}()"] * (self.kind.form == "optional")
+            yield from [f"{method}(x=1.5)"] * (self.kind.form == "duration")
 
 
 @dataclass(frozen=True)

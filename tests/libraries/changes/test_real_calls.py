@@ -25,6 +25,8 @@ ORDERED = {
     r'"x" changed from .*\] to set<': "an argument accepts less: a set drops order and duplicates",
     r'"x" changed from uint8\[': "an argument accepts less: only uint8[] takes bytes",
     " to float, which accepts less": "an argument accepts less: a float rounds large integers",
+    "from (float to int|double to int64), which old": "a result can hold more: its listed type has integers that the old one cannot",
+    r'"x" changed from (u?int\d*|\d+\.\.\d+) to timedelta': "an argument accepts less: a number now means seconds, whatever it meant before",
 }
 
 
