@@ -15,7 +15,7 @@ from types import FunctionType, ModuleType
 
 import pytest
 from support import equal
-from zhit._serve import annotated
+from zhit._serve import annotated, interface
 from zhit._serve.session import Session
 from zhit._wire.messages import joined
 
@@ -185,7 +185,7 @@ def test_only_the_doc_strings_of_the_author_are_listed_and_only_on_request():
 
 SHOP = """
 import zhit
-from zhit._serve import annotated
+from zhit._serve import annotated, interface
 from zhit._serve.session import Session
 
 class Shop:
@@ -233,3 +233,26 @@ def test_the_constructor_is_listed_if_it_receives_the_arguments_of_open():
     assert annotated.describe(Shop)["constructor"]["parameters"] == []
     assert not annotated.describe(Keeper).get("constructor", {}).get("more")
     assert "constructor" not in annotated.describe(Opened, has_factory=True)
+
+
+def test_a_wrapper_without_self_still_takes_extra_arguments():
+    class Timed:
+        def price(*args, **kwargs): ...
+
+    assert annotated.describe(Timed)["methods"][0].get("more")
+
+
+def test_a_reload_does_not_compare_hooks(monkeypatch):
+    class Hooked:
+        @classmethod
+        def preload(cls): ...
+
+        @staticmethod
+        def teardown(): ...
+
+    class Plain:
+        def teardown(self): ...
+
+    monkeypatch.setenv(interface.VARIABLE, "1")
+    lists = [json.loads(interface._frame_of(cls)[5:])["methods"] for cls in (Hooked, Plain)]
+    assert [[method["name"] for method in methods] for methods in lists] == [[], ["teardown"]]

@@ -50,7 +50,9 @@ impl<'a> Places<'a> {
 impl<'a> Comparison<'a> {
     pub(super) fn parameters(&mut self, subject: &str, old: &'a Method, new: &'a Method) {
         let names = old.parameters.iter().chain(&new.parameters).map(|one| &one.name);
-        if !self.report.spend_on(names) {
+        // A decorator without `functools.wraps` takes every call, and leaves the real parameters undeclared.
+        let is_undeclared = new.parameters.is_empty() && new.takes_more && new.takes_more_keywords;
+        if is_undeclared || !self.report.spend_on(names) {
             return;
         }
         let (before, after) = (Places::of(old), Places::of(new));

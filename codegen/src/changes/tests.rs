@@ -38,7 +38,7 @@ fn method(name: &str, parameters: &str) -> Value {
 
 #[test]
 fn callers_pass_parameters_by_name_and_by_position() {
-    let table: [(&str, &str, &[&str]); 22] = [
+    let table: &[(&str, &str, &[&str])] = &[
         ("a", "a, b=", &[]),
         ("a", "a=", &[]),
         ("a", "a:int", &[]),
@@ -46,6 +46,10 @@ fn callers_pass_parameters_by_name_and_by_position() {
         ("a, /", "a", &[]),
         ("*, a, b", "b, a", &[]),
         ("a, *args", "a, *args, b=, **kwargs", &[]),
+        ("a, b=", "*args, **kwargs", &[]),
+        ("a", "*args", &[r#"the parameter "a" is gone"#]),
+        ("a", "**kwargs", &[r#"the parameter "a" is gone"#]),
+        ("a, b=", "a, *args, **kwargs", &[r#"the parameter "b" is gone"#]),
         ("a:int[n], b:int[n]", "a:int[m], b:int[m]", &[]),
         ("a:int[], b:int[]", "a:int[n], b:int[m]", &[]),
         ("page", "image", &[r#"the parameter "page" was renamed to "image""#]),
@@ -159,6 +163,20 @@ fn arguments_may_widen_and_results_may_narrow() {
                 assert_eq!(changes(old, new), [""; 0]);
             }
         }
+    }
+}
+
+#[test]
+fn an_upload_takes_bytes_but_nothing_else_takes_an_upload() {
+    for (old, new, count) in [
+        ("bytes", "stream", 0),
+        ("stream", "stream?", 0),
+        ("stream", "bytes", 1),
+        ("stream", "text|bytes", 1),
+        ("bytes?", "stream", 2),
+    ] {
+        let types = |kind| json!({"language": "c", "methods": [method("f", &format!("a:{kind}"))]});
+        assert_eq!(changes(&types(old), &types(new)).len(), count, "{old} to {new}");
     }
 }
 
@@ -330,6 +348,57 @@ fn a_method_may_gain_a_result_but_not_change_how_it_delivers_one() {
             assert_eq!(changes(&types(old), &types(new)).len(), count, "{old} to {new}");
         }
     }
+}
+
+#[test]
+fn a_result_must_keep_its_form_on_the_wire() {
+    let give = |language: &str, result: &str, mut types: Value| {
+        types["language"] = language.into();
+        types["methods"] = json!([{"name": "give", "result": result}]);
+        types
+    };
+    let plain = |language, result| give(language, result, json!({}));
+    let record = |class| {
+        give(
+            "python",
+            "R",
+            json!({"records": [{"name": "R", "marker": "dataclass", "class": class}]}),
+        )
+    };
+    let numbered = |language, class: &str, is_flags: bool, numbers: &[i64]| {
+        let member = |(name, value)| json!({"name": name, "value": value});
+        let members: Vec<_> = ["A", "B", "ALL", "C"].iter().zip(numbers).map(member).collect();
+        let listed = json!({"name": "E", "class": class, "flags": is_flags, "members": members});
+        give(language, "E", json!({"enums": [listed]}))
+    };
+    let (download, bits) = (plain("python", "generator<bytes>"), [1, 2, 3]);
+    let flags = numbered("python", "a:E", true, &bits);
+    for (old, new, count) in [
+        (&download, &download, 0),
+        (&download, &plain("c", "generator<bytes>"), 1),
+        (&plain("python", "datetime"), &plain("python", "datetime"), 0),
+        (&plain("c", "text"), &plain("c", "text|bytes"), 0),
+        (&record("a:R"), &record("b:R"), 1),
+        (&flags, &numbered("python", "b:E", true, &bits), 1),
+        (&flags, &numbered("python", "a:E", false, &bits), 1),
+        // `C` is new, but `ALL` does not count as renumbered.
+        (&flags, &numbered("python", "a:E", true, &[1, 2, 7, 4]), 1),
+    ] {
+        assert_eq!(changes(old, new).len(), count, "{old} to {new}");
+    }
+}
+
+#[test]
+fn a_result_may_become_a_subclass_unless_that_overrides_a_method_badly() {
+    let types = |result: &str| {
+        let own = json!({"name": "f", "class": "Leaf", "parameters": [{"name": "x"}]});
+        let methods = json!([{"name": "give", "result": result}, {"name": "f", "class": "Node"}, own]);
+        json!({"language": "python", "methods": methods, "classes": [{"name": "Leaf", "bases": ["Node"]}]})
+    };
+    assert_eq!(
+        changes(&types("Node"), &types("Leaf")),
+        [r#"Leaf.f: the new parameter "x" has no default"#]
+    );
 }
 
 #[test]

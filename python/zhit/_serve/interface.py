@@ -9,6 +9,7 @@ import sys
 
 from zhit import server
 from zhit._serve import annotated
+from zhit._wire import classes
 from zhit._wire.factories import Target
 
 VARIABLE = "ZHIT_INTERFACE"
@@ -28,7 +29,10 @@ def _frame_of(cls: type) -> bytes:
     if VARIABLE not in os.environ:
         return b""
     try:
-        return server.frame(b"I", json.dumps(annotated.describe(cls, has_types=False)).encode())
+        listed = annotated.describe(cls, has_types=False)
+        hooks = [name for name in ("preload", "teardown") if classes.hook_of(cls, name)]  # Callers don't need these.
+        listed["methods"] = [each for each in listed["methods"] if "class" in each or each["name"] not in hooks]
+        return server.frame(b"I", json.dumps(listed).encode())
     except Exception as error:  # noqa: BLE001 - a descriptor can raise anything, and the class may still serve
         print(f"cannot list the methods of {cls.__name__}: {error!r}; reloads will not compare them", file=sys.stderr)
         return b""

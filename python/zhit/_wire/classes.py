@@ -149,7 +149,7 @@ def _check_decorator(cls: type, name: str) -> None:
 
 def hooks_of(cls: Target) -> tuple[str, ...]:
     """Returns the names of the methods that zhit calls itself, which are off limits to callers."""
-    hooks = ("setup", "close") if _hook(cls, "setup") else ("close",)
+    hooks = ("setup", "close") if hook_of(cls, "setup") else ("close",)
     return (*hooks, "preload") if _preloaded and cls in _preloaded else hooks
 
 
@@ -162,14 +162,14 @@ def preload(cls: Target, arguments: Callable[[], Sequence[Any]]) -> None:
     """Call this before `set_up` if the pool has the argument `preload`."""
     if isinstance(cls, type):
         _check_decorator(cls, "preload")
-    if hook := _hook(cls, "preload"):
+    if hook := hook_of(cls, "preload"):
         _preloaded.add(cls)
         check(cls)
         hook(*arguments())
 
 
 def set_up(cls: Target, arguments: Sequence[Any] = ()) -> None:
-    if setup := _hook(cls, "setup"):
+    if setup := hook_of(cls, "setup"):
         setup(*arguments)
     elif arguments and not isinstance(cls, type):
         raise TypeError(
@@ -185,10 +185,10 @@ def set_up(cls: Target, arguments: Sequence[Any] = ()) -> None:
 
 
 def teardown_of(cls: Target) -> Callable[[], object] | None:
-    return _hook(cls, "teardown")
+    return hook_of(cls, "teardown")
 
 
-def _hook(cls: Target, name: str) -> Callable[..., object] | None:
+def hook_of(cls: Target, name: str) -> Callable[..., object] | None:
     """Returns the hook if it is a classmethod or staticmethod. An instance method of that name is left for callers to use."""
     return getattr(cls, name) if isinstance(cls, type) and isinstance(_member(cls, name), (classmethod, staticmethod)) else None
 
@@ -290,7 +290,8 @@ def signature_of(cls: type, name: str) -> Any:
     except (TypeError, ValueError):
         return None
     parameters = list(signature.parameters.values())
-    has_self = inspect.isfunction(_member(cls, name)) or [each.name for each in parameters[:1]] == ["self"]
+    is_function = inspect.isfunction(_member(cls, name))
+    has_self = any(each.kind is not each.VAR_POSITIONAL and (is_function or each.name == "self") for each in parameters[:1])
     return signature.replace(parameters=parameters[has_self:])
 
 
