@@ -166,6 +166,18 @@ def test_a_method_that_crashed_or_hung_must_return_before_the_trial_passes(site,
     shop.passes()
 
 
+def test_a_generator_that_crashed_is_tested_by_calling_its_method(site):
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    site.write("rows.py", "import os\nclass Rows:\n    def rows(self, code=0):\n        yield code and os._exit(code)\n")
+    site.worker("--pool", "p", "--slots", "1", "--stop-first", "--server", "--", sys.executable, "-m", "zhit.host", "rows:Rows")
+    reload(site)
+    site.run("zhit", "client", "--pool", "p", *WAIT, "--call", "rows", "code:=1", code=None)
+    eventually("ping names the generator", lambda: "next(rows) crashed or hung" in ping(site))
+    assert "--call METHOD ARGUMENTS" in ping(site)
+    call(site, "rows")
+    eventually("the trial ends", lambda: "trial" not in ping(site))
+
+
 def test_calls_that_are_killed_after_a_cancel_do_not_refuse_a_release(site):
     install(program(1), site.folder / "server")
     site.worker("--pool", "p", "--processes", "1", "--grace", "300ms", "--crashes", "crashes", "--server", "--", "./server")

@@ -143,10 +143,9 @@ impl State {
                 if method.contains('.') {
                     format!("{trouble}; to test it, call it in a script under {client} --hold -- SCRIPT")
                 } else {
-                    format!(
-                        "{trouble}; to test it, run {client} --call {} ARGUMENTS",
-                        shell::quote(method)
-                    )
+                    // `next(rows)` names a generator, which any method may have returned.
+                    let method = shell::quote(if method.contains('(') { "METHOD" } else { method });
+                    format!("{trouble}; to test it, run {client} --call {method} ARGUMENTS")
                 }
             }
             _ => trouble,
