@@ -263,7 +263,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             Remedy::if_news(Event::Retired, Level::Info, text)
         }
         Symptom::LostFile(path) => {
-            let text = format!("{path} was replaced, and {name} cannot read the new file; starting another one");
+            let fix = "if that happens often, allow the file's directory instead";
+            let text = format!("{path} was replaced, and {name} cannot read the new file; starting another one; {fix}");
             Remedy::if_news(Event::Outdated, Level::Info, text)
         }
         Symptom::AcceptTestWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
