@@ -64,10 +64,10 @@ impl<'a> Comparison<'a> {
             if class.bases.is_empty() && self.new.classes[successor].bases.is_empty() {
                 continue;
             }
-            let derived = lineage(self.old, known, &mut self.report).contains(&old);
-            let derives = lineage(self.new, successor, &mut self.report).contains(&new);
+            let was_subclass = lineage(self.old, known, &mut self.report).contains(&old);
+            let is_subclass = lineage(self.new, successor, &mut self.report).contains(&new);
             let (class, base) = (|| shown(&class.name), || shown(&self.old.classes[old].name));
-            match (pair.direction, derived, derives) {
+            match (pair.direction, was_subclass, is_subclass) {
                 (Direction::Argument, true, false) => {
                     let change = format!(
                         "the type no longer derives from {}, which {} takes",

@@ -125,25 +125,22 @@ impl<'a> Flow<'_, 'a> {
         if !self.report.spend(1) {
             return true;
         }
-        let (sender, receiver) = self.direction.order(self.values.old, self.values.new);
-        match (
-            self.as_on_the_wire(sender, sent),
-            self.as_on_the_wire(receiver, received),
-        ) {
+        let (source, target) = self.direction.order(self.values.old, self.values.new);
+        match (self.as_on_the_wire(source, sent), self.as_on_the_wire(target, received)) {
             (Type::Any, _) | (_, Type::Any) | (Type::Void, Type::Optional(_)) => true,
             // Generated code drops an unexpected result, unless that may be a download or has yet to run.
             (sent, Type::Void) => !matches!(
-                self.as_on_the_wire(sender, sent.required()),
+                self.as_on_the_wire(source, sent.required()),
                 Type::Bytes | Type::TextOrBytes | Type::Stream | Type::Generator(_)
             ),
             (sent, Type::Optional(received)) => self.fits(sent.required(), received),
             // Callers of C may send these as plain arrays and numbers, and they receive a set as an array.
             (Type::Set(_) | Type::Tuple(_) | Type::Timedelta, _)
-                if sender.server == Server::C && self.goes_to(Server::Python) =>
+                if source.server == Server::C && self.goes_to(Server::Python) =>
             {
                 false
             }
-            (Type::Set(_), Type::Set(_)) if self.direction == Direction::Result && sender.server != receiver.server => {
+            (Type::Set(_), Type::Set(_)) if self.direction == Direction::Result && source.server != target.server => {
                 false
             }
             (Type::Generator(sent), Type::Generator(received)) | (Type::Set(sent), Type::Set(received)) => {
@@ -165,7 +162,7 @@ impl<'a> Flow<'_, 'a> {
                 self.derives(class, base) && self.defer(sent, received)
             }
             (Type::Record(index), Type::Dict(key, value)) => {
-                let record = &sender.records[*index];
+                let record = &source.records[*index];
                 record.marker.is_none()
                     && matches!(**key, Type::Text | Type::Any)
                     && self.report.spend(record.fields.len())
@@ -175,13 +172,13 @@ impl<'a> Flow<'_, 'a> {
             (Type::Dict(key, value), Type::Record(index)) => {
                 matches!(**key, Type::Text | Type::Any)
                     && **value == Type::Any
-                    && receiver.records[*index].marker.is_none()
+                    && target.records[*index].marker.is_none()
             }
             (Type::Enum(index), Type::Text) => {
-                self.direction == Direction::Result && sender.server == Server::C && !sender.enums[*index].is_flags
+                self.direction == Direction::Result && source.server == Server::C && !source.enums[*index].is_flags
             }
             // Python's may have no offset.
-            (Type::Datetime, Type::Datetime) => sender.server == Server::C || receiver.server == Server::Python,
+            (Type::Datetime, Type::Datetime) => source.server == Server::C || target.server == Server::Python,
             (sent, received) => self.fits_plainly(sent, received),
         }
     }

@@ -109,6 +109,7 @@ enum Step {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Server {
     state: State,
     /// The number of the version that it runs.

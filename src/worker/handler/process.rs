@@ -114,7 +114,7 @@ impl HandlerProcess {
         now: Moment,
     ) -> Result<Self, String> {
         let mut command = command_of(handler)?;
-        let sandbox_dir = context.sandbox.map(|_| dir.for_sandbox(handler)).unwrap_or_default();
+        let sandbox_dir = context.sandbox.map_or_default(|_| dir.for_sandbox(handler));
         let dir = dir.path();
         if let Some(dir) = &dir {
             command.current_dir(dir);

@@ -119,7 +119,7 @@ struct AskedServer {
 
 enum Phase {
     /// The process cannot take the broadcast yet.
-    Waiting(Claim),
+    Waiting(Box<Claim>),
     /// The process has received the request.
     Answering(Box<ServerConnection>),
     /// The process has answered or failed.
@@ -149,7 +149,7 @@ impl ServerBroadcast {
             pid: claim.process().0,
             info: None,
             endpoint: None,
-            phase: Phase::Waiting(claim),
+            phase: Phase::Waiting(Box::new(claim)),
             reply: Vec::new(),
             progress: None,
             active_at: now,
@@ -281,7 +281,7 @@ impl AskedServer {
 
     fn turn(&mut self, now: Moment, question: &Question) {
         self.phase = match std::mem::replace(&mut self.phase, Phase::Replaced) {
-            Phase::Waiting(claim) => self.connect(now, claim, question),
+            Phase::Waiting(claim) => self.connect(now, *claim, question),
             Phase::Answering(connection) => self.read(now, connection, question),
             over => over,
         };
@@ -301,7 +301,7 @@ impl AskedServer {
                 // Allow extra time for a server to start only if no other server is serving its Hits meanwhile.
                 let patience = patience * if target.is_awaited { START_PATIENCES } else { 1 };
                 if !blocked.is_stuck && now.since(self.active_at) < patience {
-                    return Phase::Waiting(claim);
+                    return Phase::Waiting(Box::new(claim));
                 }
                 if !blocked.is_stuck && !target.is_starting {
                     target.endpoint.on_broadcast_gave_up(now);

@@ -20,7 +20,7 @@ pub(super) enum HitHandler {
     #[default]
     None,
     /// The slot is connecting to a server.
-    Connecting(Connecting),
+    Connecting(Box<Connecting>),
     /// A connection to a server, for the whole Hit.
     Server(Box<ServerConnection>),
     /// A program or a builtin, for one request.

@@ -141,7 +141,7 @@ impl HandlerRunner {
     /// A Hit that `needs_program` must go to another slot if the program cannot start (rule Q4).
     pub(super) fn reserve(&mut self, needs_program: bool) -> Reserved {
         let connecting = match std::mem::take(&mut self.handler) {
-            HitHandler::Connecting(connecting) => Some(connecting),
+            HitHandler::Connecting(connecting) => Some(*connecting),
             HitHandler::None => {
                 self.options = self.worker.reloadable();
                 if !matches!(self.options.handler, Handler::Server(_)) {
@@ -177,7 +177,7 @@ impl HandlerRunner {
                 Reserved::Server
             }
             Some(false) => {
-                self.handler = HitHandler::Connecting(connecting);
+                self.handler = HitHandler::Connecting(Box::new(connecting));
                 Reserved::Later
             }
             None => Reserved::No,
@@ -674,7 +674,7 @@ impl HandlerRunner {
     pub(super) fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
         self.factory.wait_for(poll);
         if let HitHandler::Connecting(connecting) = &self.handler {
-            poll.fd(connecting, Interest::WRITE);
+            poll.fd(connecting.as_ref(), Interest::WRITE);
         } else if let Some(handler) = self.handler.get() {
             handler.wait_for(room, poll);
         }

@@ -852,7 +852,7 @@ fn processes() -> Processes {
         hits: u32::MAX,
         memory_bytes: u64::MAX,
         release: 0,
-        build: None,
+        build: Some(u32::MAX),
     };
     Processes {
         test_hit_pause_ms: None,

@@ -10,7 +10,7 @@ use super::*;
 const EVENTS: u32 = 150;
 
 /// What a running process can do at any time.
-const OF_PROCESS: [Event; 9] = [
+const OF_PROCESS: [Event; 11] = [
     Event::Failed,
     Event::Failed,
     Event::Failed,
@@ -19,6 +19,8 @@ const OF_PROCESS: [Event; 9] = [
     Event::Held,
     Event::WornOut,
     Event::Retired,
+    Event::Outdated,
+    Event::Crashed,
     Event::PlaceFreed,
 ];
 

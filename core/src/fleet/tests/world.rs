@@ -423,7 +423,7 @@ impl World {
             Release::Crashes(request) => ("words", Some(request), false),
             Release::Poisoned if self.seen.lost == 0 => ("words", Some(REQUESTS), false),
             Release::Throws => ("words", None, !self.only_lists),
-            Release::CrashesInOne if earlier % 4 > 0 => ("size", None, false),
+            Release::CrashesInOne if !earlier.is_multiple_of(4) => ("size", None, false),
             Release::MeetsBadUploads if earlier > 6 || earlier % 2 == 1 => ("words", None, earlier <= 6),
             Release::CrashesInOne | Release::MeetsBadUploads => ("words", Some(1), false),
             _ => ("words", None, false),

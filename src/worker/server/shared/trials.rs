@@ -175,7 +175,7 @@ mod tests {
     fn an_invalid_list_gives_a_short_and_harmless_reason() {
         let valid = br#"{"language":"c","methods":[]}"#;
         let hostile = format!(r#"{{"language":"c","methods":"{}"}}"#, r"\u001b[2J".repeat(10_000));
-        for invalid in [hostile.as_bytes(), b"\xff", &[b'['; 100_000]] {
+        for invalid in [hostile.as_bytes(), b"\xff", "[".repeat(100_000).as_bytes()] {
             let why = changes_between(valid, invalid).unwrap_err();
             assert!(why.starts_with("the new server's list is invalid: "), "{why}");
             assert!(why.len() < 2000 && !why.contains(char::is_control), "{why}");
