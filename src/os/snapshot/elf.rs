@@ -6,6 +6,7 @@ use std::io::{self, BufWriter, Write as _};
 use object::elf::{self, FileHeader64, Ident, NoteHeader64, NoteType, ProgramHeader64, ProgramType};
 use object::pod::bytes_of;
 use object::{NativeEndian as Native, U16, U32, U64};
+use rustix::process::{Resource, getrlimit};
 
 use super::arch;
 use super::memory::{Memory, PAGE};
@@ -25,15 +26,26 @@ pub(super) fn write(file: &File, pid: u32, threads: &[Thread], auxv: &[u8], memo
     let mut segments = vec![(elf::PT_NOTE, 0, notes(pid, threads, auxv, memory))];
     segments.extend(memory.copy().into_iter().map(|(at, bytes)| (elf::PT_LOAD, at, bytes)));
     segments.truncate(usize::from(elf::PN_XNUM) - 1);
+    let mut offset = FILE_HEADER_BYTES + segments.len() * SEGMENT_HEADER_BYTES;
+    check_size(offset + segments.iter().map(|(_, _, bytes)| bytes.len()).sum::<usize>())?;
     let mut file = BufWriter::with_capacity(64 << 10, file);
     file.write_all(bytes_of(&file_header(segments.len())))?;
-    let mut offset = FILE_HEADER_BYTES + segments.len() * SEGMENT_HEADER_BYTES;
     for (kind, address, bytes) in &segments {
         file.write_all(bytes_of(&segment_header(*kind, *address, offset, bytes.len())))?;
         offset += bytes.len();
     }
     segments.iter().try_for_each(|(_, _, bytes)| file.write_all(bytes))?;
     file.flush()
+}
+
+/// The limit for files also applies to those in memory, and the kernel would kill the worker for exceeding it.
+fn check_size(bytes: usize) -> io::Result<()> {
+    match getrlimit(Resource::Fsize).current {
+        Some(limit) if bytes as u64 > limit => Err(io::Error::other(
+            "it would exceed the size limit for files; raise the limit: ulimit -f, or LimitFSIZE= in the unit",
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn file_header(segments: usize) -> FileHeader64<Native> {

@@ -79,6 +79,17 @@ def test_only_a_stack_overflow_is_called_one(site: Site) -> None:
     assert "overflow" not in loss(address, "overrun")
 
 
+def test_a_snapshot_beyond_the_size_limit_for_files_does_not_kill_the_worker(site: Site) -> None:
+    def limit() -> None:
+        without_core_files()
+        resource.setrlimit(resource.RLIMIT_STACK, (8 << 20, 8 << 20))
+        resource.setrlimit(resource.RLIMIT_FSIZE, (4 << 20, 4 << 20))
+
+    address = serve(site, limit=limit)
+    report(site, loss(address, "recurse"), "raise the limit: ulimit -f")
+    assert ask(address, "pid").isdigit()
+
+
 def test_arguments_are_omitted_if_core_files_are_forbidden(site: Site) -> None:
     text = report(site, loss(serve(site), "secret"), CRASHED)
     assert "keeps_secret (pin=...)" in text and "47114711" not in text, text
