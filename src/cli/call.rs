@@ -68,14 +68,9 @@ pub(super) struct CallArgs {
     pub(super) methods: bool,
     /// With --methods: list the changes that can break the callers of an old release
     ///
-    /// OLD.json is that release's output of --methods --json. zhit prints one line for each change, and exits with 3 if
+    /// FILE is that release's output of --methods --json. zhit prints one line for each change, and exits with 3 if
     /// there is any. An undeclared type is compatible with everything.
-    #[arg(
-        hide_short_help = true,
-        long,
-        value_name = "OLD.json",
-        conflicts_with = "exit_status"
-    )]
+    #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with = "exit_status")]
     compare: Option<PathBuf>,
     /// Name the main interface of the generated code [default: Server]
     #[arg(hide_short_help = true, long, value_name = "NAME")]

@@ -1,7 +1,7 @@
 //! Notices when an allowed path no longer leads to the file that a process was granted.
 //!
-//! Landlock's rules belong to inodes. Once rsync or an editor renames a new file into place, a running process is denied
-//! that path, and many libraries then carry on without their data.
+//! Landlock's rules belong to inodes. Once rsync or an editor renames a new file into place, a running process is
+//! denied that path, and many libraries then carry on without their data.
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};

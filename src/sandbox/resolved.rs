@@ -40,8 +40,8 @@ impl Resolved {
         self.targets.iter().map(|(_, target, grant)| grant.for_path(target))
     }
 
-    /// The rules for the readable paths' targets in a `newer` snapshot, unless a sandbox with this one could have chosen
-    /// them.
+    /// The rules for the readable paths' targets in a `newer` snapshot, unless a sandbox with this one could have
+    /// chosen them.
     pub(super) fn grants_from<'a>(&'a self, newer: &'a Self) -> impl Iterator<Item = PathGrant> {
         let safe = newer.targets.iter().filter(|(path, ..)| self.resolve(path).is_some());
         safe.filter(|(.., grant)| matches!(grant, Grant::Read))

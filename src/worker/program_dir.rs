@@ -16,7 +16,8 @@ use crate::os::start_dir;
 /// A directory that stays the same even if it is renamed, or a link to it is switched.
 #[derive(Clone, Debug)]
 pub struct ProgramDir {
-    /// The path at which the user started the worker. `None` if the worker could not follow it even then, as after `sudo -u`.
+    /// The path at which the user started the worker. `None` if the worker could not follow it even then, as after
+    /// `sudo -u`.
     name: Option<PathBuf>,
     /// `None` for the worker's own working directory.
     opened: Option<Arc<OwnedFd>>,

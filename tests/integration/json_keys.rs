@@ -1,6 +1,7 @@
 //! The man pages document every key that `--format json` prints, and no others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -124,7 +125,12 @@ fn add_keys_of_calls(keys: &mut Keys) {
     for method in ["create", "numbers", "fail"] {
         keys.add("client", &host.client(&["--json", "--call", method]).run());
     }
-    keys.add("client", &host.client(&["--json", "--methods"]).run());
+    let listed = host.client(&["--json", "--methods"]).run();
+    keys.add("client", &listed);
+    let released = host.room().join("released.json");
+    fs::write(&released, listed.text()).expect("cannot save the list");
+    let compare = ["--json", "--methods", "--compare", released.to_str().expect("a path")];
+    keys.add("client", &host.client(&compare).run().code(0));
     host.stop();
 }
 

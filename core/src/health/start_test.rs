@@ -20,8 +20,8 @@ pub enum Availability {
     Busy,
     /// It is idle, and has a program to give up.
     Occupied,
-    /// It is idle, and has no program. Other slots are preferred, because there the candidate replaces a program instead
-    /// of adding one.
+    /// It is idle, and has no program. Other slots are preferred, because there the candidate replaces a program
+    /// instead of adding one.
     Empty,
 }
 

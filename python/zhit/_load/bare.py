@@ -33,7 +33,7 @@ _SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's o
 def fork_copies() -> QuickExit | None:
     """Becomes the bare template if the worker offers that. Returns each copy's exit, or None in a process that serves without a template."""
     offer = os.environ.pop(BARE_TEMPLATE, "")
-    # Needed by: 0.18.0, whose worker passes on the keeper's request instead of a descriptor.
+    # Needed by: 0.18.0, which passes on the keeper's request instead of a descriptor.
     if not (offer.isdecimal() and _is_socket(int(offer))):
         return None
     if not _is_bare():
