@@ -145,7 +145,10 @@ JOBS = Question(
     Task.JOBS,
     unit="2 ms job, on two processes",
     gist="close to a process pool from 2 ms per job, but slower to start",
-    setup="`zhit.Executor` runs jobs on two new interpreters, as spawn does. pebble and *fork* copy the caller instead.",
+    setup=(
+        "`zhit.Executor` runs jobs on two servers that import the code themselves, as with spawn. "
+        "pebble and *fork* copy the caller instead."
+    ),
     rows=(
         Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR),
         Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), SLOWER, EXECUTOR),

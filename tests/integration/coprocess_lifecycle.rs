@@ -99,11 +99,18 @@ fn a_reload_lets_a_running_reset_finish() {
     let mut host = shell(&["--grace", "10m", "--exit-wait", "0", "--reset", &reset]);
     let old = pid(&host);
     host.wait_for_file("began");
-    host.zhit(&["reload"]).run().code(0);
-    assert_ne!(pid(&host), old, "the next Hit does not wait for an outdated program");
+    // The only slot must give up its program before it can test the new one.
+    let waited = host.zhit(&["reload", "--wait", "2s"]).run().code(3);
+    assert!(
+        waited.text().contains("its old program is still running"),
+        "{}",
+        waited.text()
+    );
     host.make_file("go");
     host.wait_for_file(&format!("cleaned{old}"));
     wait_for_end(&old);
+    host.zhit(&["reload"]).run().code(0);
+    assert_ne!(pid(&host), old);
     host.take_worker().end_by(Signal::TERM).code(0);
     host.stop();
 }
