@@ -329,7 +329,8 @@ fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_cod
         host.wait_for("a setback", |pong| pong.workers[0].processes.setback.is_some());
         host.zhit(&["reload", "--wait", "2m"]).run().code(3);
         let worker = host.pong_now().expect("an answer").workers.remove(0);
-        assert_eq!((worker.processes.setback, worker.work.unwrap().failures), (None, None));
+        assert!(worker.processes.setback.is_some(), "a refused reload keeps the handler");
+        assert_eq!(worker.work.unwrap().failures.map(|failures| failures.count), Some(5));
         host.stop();
     }
 }

@@ -243,7 +243,11 @@ fn a_reload_names_the_private_pools_that_it_skips() {
     let note = format!("skipped the private pool {} on ", private.pool);
     let advice = format!("run zhit reload --pool {}\n", private.pool);
     host.zhit(&["reload"]).run().code(0).says(&note).says(&advice);
-    let named = host.zhit(&["reload", "--pool", &private.pool]).run().code(0).quiet();
+    let named = host.zhit(&["reload", "--pool", &private.pool]).run().code(0);
+    assert_eq!(
+        named.stderr,
+        "zhit: reload: alpha/w2 did not compare the interfaces: the new server has not listed its methods\n"
+    );
     assert!(
         named.text().ends_with(&format!("({}): on trial\n", private.pool)),
         "{named:?}"

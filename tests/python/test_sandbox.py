@@ -209,14 +209,16 @@ def test_no_note_advises_a_path_that_is_allowed(shared_here, parsers):
     shared_here.write("linked/a", "").with_name("b").symlink_to(target)
     shared_here.write("linked/closed", "").chmod(0)
     with zhit.Pool(parsers.Parser, sandbox=zhit.Sandbox(read=["rates.json", "linked"])) as pool:
-        equal(pool.call("run", "open('rates.json').read()"), "old")
-        shared_here.write("rates.new", "new").replace(rates)
-        for path, advice in [
-            ("rates.json", f"{rates} was replaced"),
-            (str(rates), "Restart the pool, or allow a folder that holds only this file"),
-            ("linked/b", f"zhit.Sandbox(read=['{target}'])"),
-            ("linked/closed", "The owner and the mode"),
-        ]:
+        with pool.open() as parser:
+            equal(parser.run("open('rates.json').read()"), "old")
+            shared_here.write("rates.new", "new").replace(rates)
+            for path in "rates.json", str(rates):
+                with raises(PermissionError) as caught:
+                    parser.run("open(value)", path)
+                note = "".join(caught[0].__notes__)
+                assert f"{rates} was replaced" in note and "restart the pool, or allow a folder that holds only this file" in note, note
+        equal(pool.call("run", "open('rates.json').read()"), "new")
+        for path, advice in [("linked/b", f"zhit.Sandbox(read=['{target}'])"), ("linked/closed", "The owner and the mode")]:
             assert advice in (note := note_of(pool, "open(value)", path)), note
         equal(note_of(pool, "open('linked/missing')"), "")
 
@@ -242,7 +244,7 @@ def test_a_font_that_pillow_cannot_open_gets_a_note(shared_here, parser):
 
 def test_the_memory_of_a_server_has_no_secret(parser):
     equal(parser.run("sys.argv"), ["app"])
-    frames = "[repr(frame.f_locals) for frame, _ in __import__('traceback').walk_stack(None) if frame.f_code.co_name == 'main']"
+    frames = "[repr(frame.f_locals) for frame, _ in __import__('traceback').walk_stack(None) if frame.f_code.co_name == '_run_server']"
     (plan,) = parser.run(frames)
     equal([word in plan for word in ("parsers:Parser", "SECRET", "password")], [True, False, False])
 

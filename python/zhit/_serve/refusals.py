@@ -163,7 +163,8 @@ def _for_missing(path: str) -> str | None:
 
 def _replaced(path: str) -> str:
     remedy = ", or allow a folder that holds only this file" if os.path.isfile(path) and not path.startswith("/etc/") else ""
-    return f"{path} was replaced after this server started, and the sandbox allows only the old one. Restart the pool{remedy}"
+    cause = f"{path} was replaced after this server started, and the sandbox allows only the old one"
+    return f"{cause}. If the next Hit fails too, restart the pool{remedy}"
 
 
 def _belongs_to_template(path: str) -> bool:
