@@ -13,8 +13,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use zhit::leadership::incident::Incident;
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent};
+use zhit::os::clock;
 use zhit::runtime::state::BrokerState;
 use zhit::runtime::{RuntimeDir, RuntimePath};
+use zhit::worker::READER_ARGUMENT;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Ping, Pong};
 
@@ -361,11 +363,19 @@ impl Host {
     }
 
     /// Asserts that none of this host's processes, sockets or scratch directories remain. It polls, because a killed
-    /// process takes a moment to exit.
+    /// process takes a moment to exit, and the reader of a report's stacks may outlive its worker.
     #[track_caller]
     pub fn assert_nothing_left(&self) {
-        let mut last = None;
-        eventually("a host without processes and sockets", || {
+        const READER_LIFE_MAX: Duration = Duration::from_secs(120);
+        let (began, mut last) = (clock::now(), None);
+        let time_of_readers = || {
+            let has_reader = self
+                .processes()
+                .iter()
+                .any(|(_, words)| words.contains(READER_ARGUMENT));
+            has_reader.then(|| clock::now().since(began).min(READER_LIFE_MAX))
+        };
+        while_changing("a host without processes and sockets", time_of_readers, || {
             let mut paths = files(&self.runtime_base());
             paths.retain(|path| must_be_removed(path));
             let left = (self.processes(), paths);
