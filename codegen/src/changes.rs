@@ -45,7 +45,7 @@ struct Comparison<'a> {
     new: &'a Description,
     values: Values<'a>,
     report: Report,
-    /// Each old method that has been compared, and its successor. One that many classes inherit is reported once.
+    /// Each old method that has been compared, and its successor, so that an inherited method is reported only once.
     compared: HashSet<(*const Method, Option<*const Method>)>,
 }
 

@@ -91,7 +91,7 @@ pub struct Field {
     pub kind: Type,
     /// Whether a C server lets a caller omit it, because it may be null or has a default.
     pub is_optional: bool,
-    /// What a C++ server really takes, if that is less.
+    /// The narrower type that a C++ server accepts, if it differs from `kind`.
     pub accepted: Option<Accepted>,
 }
 

@@ -35,11 +35,11 @@ pub struct Parameter {
     pub is_optional: bool,
     /// How its argument travels.
     pub passing: Passing,
-    /// What a C++ server really takes, if that is less.
+    /// The narrower type that a C++ server accepts, if it differs from `kind`.
     pub accepted: Option<Accepted>,
 }
 
-/// What a parameter or field takes in C++, which has more kinds of integer, and refuses null for most pointers.
+/// The exact type of a parameter or field in C++, which has more kinds of integer and refuses null for most pointers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
     /// Its type.

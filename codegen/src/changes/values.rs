@@ -252,7 +252,7 @@ impl<'a> Flow<'_, 'a> {
         }
     }
 
-    /// Takes two new classes. One that is gone passes, because that has been reported already.
+    /// Both indices refer to the new interface. A class that is gone passes, because it has been reported already.
     fn derives(&mut self, class: Option<usize>, base: Option<usize>) -> bool {
         class.zip(base).is_none_or(|(class, base)| {
             let lineage = self.values.new.lineage(class);

@@ -46,7 +46,7 @@ impl Comparison {
     /// `breaks` returns the changes from its first list to its second that can break a caller. It may be slow.
     pub fn run(&self, breaks: impl Fn(&[u8], &[u8]) -> Result<Vec<String>, String>) -> Difference {
         let is_harmless = |old: &[u8], new: &[u8]| old == new || breaks(old, new).is_ok_and(|all| all.is_empty());
-        // Both directions count, because a release that only adds to the previous interface is no rollback.
+        // Both directions count, because a release that only adds to the previous interface is not a rollback.
         let is_rollback = |previous: &Interface| {
             is_harmless(previous, &self.new) && is_harmless(&self.new, previous) && !is_planted(Bug::RefusesRollback)
         };
@@ -72,7 +72,7 @@ enum Stage {
     Breaks(Vec<String>),
 }
 
-/// The lists of the latest version, of the one that served when it began, and of the interface before that.
+/// The lists of the latest version, of the version that was serving when it began, and of the interface before that.
 #[derive(Debug, Default)]
 pub(super) struct Interfaces {
     previous: Option<Interface>,

@@ -45,7 +45,7 @@ const SERIES: &[&[Step]] = &[
     &[("abc", false, Passed), ("ab", false, Passed), ("abc", false, Passed)],
     &[("ax", true, Passed), ("ax", false, Passed), ("ba", false, Passed)],
     &[("abc", false, Passed), ("x", false, Breaks), ("ab", false, Passed)],
-    // These are no rollbacks.
+    // These are not rollbacks.
     &[("abc", false, Passed), ("abd", false, Breaks), ("a", false, Breaks)],
     &[("abc", false, Passed), ("abcd", false, Passed), ("ab", false, Breaks)],
     &[("", false, NoNewList), ("x", false, NoOldList), ("y", false, Breaks)],
