@@ -85,7 +85,7 @@ def test_double(pool):
 
 @pytest.mark.parametrize("arguments", ["", ", preload=True"])
 def test_the_manuals_advice_on_coverage_counts_the_lines_of_servers(site, arguments):
-    section = (ROOT / "libraries/python/notes.md").read_text().partition("### Coverage")[2]
+    section = (ROOT / "docs/python-recipes.md").read_text().partition("## Coverage")[2]
     blocks = dict(re.findall(r"```(toml|python)\n(.*?)```", section.partition("\n## ")[0], re.DOTALL))
     site.write("pyproject.toml", blocks["toml"])
     site.write("conftest.py", blocks["python"].replace('"prices:Prices"', f'"prices:Prices"{arguments}'))

@@ -44,10 +44,6 @@ def test_the_python_reference_shows_what_its_examples_print(site):
     run_examples(site, "docs/python-reference.md")
 
 
-def test_the_python_notes_show_what_their_examples_print(site):
-    run_examples(site, "libraries/python/notes.md")
-
-
 def test_the_guide_to_untrusted_input_shows_what_its_examples_print(site):
     run_examples(site, "docs/sandbox.md")
 
@@ -96,6 +92,6 @@ for length in "3", "4":  # Like gunicorn, this passes on a body that is too shor
 
 @pytest.mark.modes("program")
 def test_the_view_that_saves_an_upload(site: Site) -> None:
-    (view,) = (text for _, text in blocks("libraries/README.md") if text.startswith("@app."))
+    (view,) = (text for _, text in blocks("libraries/python/README.md") if text.startswith("@app."))
     site.write("app.py", UPLOADS.format(view=view.replace("pdf.sock", serve(site, "cat", flags=["--per-request"]))))
     assert site.run(sys.executable, "app.py").splitlines() == ["200 True", "400 False"]

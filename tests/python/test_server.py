@@ -150,7 +150,7 @@ def test_a_reply_that_is_cut_short_fails(address):
 
 
 def test_a_state_is_freed_on_its_thread(address):
-    # The free-threaded build can miss a cycle through a function, as libraries/python/notes.md says.
+    # The free-threaded build can miss a cycle through a function, as docs/python-reference.md says.
     through_function = [] if IS_FREE_THREADED else ["(Bound(), lambda state=state: 0)"]
     for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", *through_function):
         ask(address, f"state.update(value={value}) or ''")

@@ -36,12 +36,6 @@ def test_the_c_guide_prints_what_it_shows(site):
     check_session(site, serves, session)
 
 
-def test_the_python_guide_prints_what_it_shows(site):
-    site.env["PYTHONPATH"] = str(ROOT / "python")
-    site.run("bash", "-euc", block("docs/python.md", "sh python3").removesuffix("python3 shop.py\n"))
-    check_session(site, block("docs/python.md", "sh"), block("docs/python.md", "console python3"))
-
-
 @pytest.mark.needs("cc", "/usr/include/glpk.h")
 def test_the_glpk_example_prints_what_it_shows(site):
     shutil.copy(ROOT / "examples/glpk/bakery.lp", site.folder)
