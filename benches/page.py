@@ -194,7 +194,7 @@ def recovery_section(results: recovery.Results, sizes: Sizes, tally: Tally) -> I
     )
     yield table(FAULTS, map(line, recovery.PEERS))
     yield paragraph(
-        "After a crash, zhit waits for gdb to [collect the stacks](../docs/debug.md#read-a-crash-report). By default, it then starts a new "
+        "After a crash, zhit waits for gdb to [collect the stacks](../docs/runbook.md#find-a-crash). By default, it then starts a new "
         "interpreter, which has to import pypdfium2. With [`preload`](../docs/preload.md) it forks, as pebble and "
         "RPyC do. RPyC never stops the hung process, and its caller waits for a second deadline."
     )

@@ -56,7 +56,7 @@ ALONE, SEVERAL, CROWD, DISTANT, DISTANT_CROWD = SCENES = Scene(1), Scene(PAGES),
 
 
 def write_credentials(site: servers.Servers) -> None:
-    """Makes the kind of certificates that docs/security.md recommends, in each program's format. The clients know these file names."""
+    """Makes the kind of certificates that docs/hosts.md recommends, in each program's format. The clients know these file names."""
     request = partial(site.output, "openssl", "req", "-newkey", "rsa:2048", "-nodes")
     request("-x509", "-subj", "/CN=CA", "-addext", "keyUsage=critical,keyCertSign", "-keyout", "ca.key", "-out", "ca.pem")
     for name in "server", "client":

@@ -1,4 +1,4 @@
-//! The exit codes. Help, man pages and docs/troubleshoot.md show the same table.
+//! The exit codes. Help, man pages and docs/failures.md show the same table.
 
 /// How a zhit process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
@@ -34,7 +34,7 @@ pub enum Exit {
 const SIGNAL_BASE: u8 = 128;
 
 impl Exit {
-    /// All codes with their meaning, for help, man pages and docs/troubleshoot.md. Lines of `zhit --help` must fit 80
+    /// All codes with their meaning, for help, man pages and docs/failures.md. Lines of `zhit --help` must fit 80
     /// columns.
     pub const TABLE: [(&'static str, &'static str); 10] = [
         ("0", "success"),

@@ -2,7 +2,7 @@
 
    cc -Ilibraries/c examples/iis/server.c -pthread -o count && zhit serve --listen count.sock --pool pages --slots 16 -- ./count
 
-   docs/security.md shows how IIS reaches it over TLS. */
+   IIS reaches it over TLS; docs/hosts.md shows how to set that up. */
 #include "zhit_methods.h"
 #include <ctype.h>
 

@@ -1,4 +1,4 @@
-//! Checks that the completions, man pages and docs/troubleshoot.md match the program, and that generated files are
+//! Checks that the completions, man pages and docs/failures.md match the program, and that generated files are
 //! marked as such. `ZHIT_GENERATE=1 cargo test --test repository` regenerates the completions, man pages and
 //! docs/reference/.
 
@@ -122,9 +122,9 @@ fn search_tools_skip_exactly_the_generated_libraries() {
 
 #[test]
 fn docs_list_all_exit_codes() {
-    let page = include_str!("../../docs/troubleshoot.md").replace('`', "");
+    let page = include_str!("../../docs/failures.md").replace('`', "");
     for (code, meaning) in zhit_core::Exit::TABLE {
         let row = format!("| {code} | {meaning} |");
-        assert!(page.contains(&row), "docs/troubleshoot.md lacks the row {row}");
+        assert!(page.contains(&row), "docs/failures.md lacks the row {row}");
     }
 }

@@ -122,8 +122,8 @@ fn a_span_does_not_end_in_the_middle_of_what_the_reader_types() {
 #[test]
 fn man_pages_and_guides_become_links() {
     assert_eq!(
-        markup("See zhit-layout(5), ptrace(2) (docs/maintain.md#trials)."),
-        "See [zhit-layout](zhit-layout.md), ptrace(2) ([docs/maintain.md#trials](../maintain.md#trials))."
+        markup("See zhit-layout(5), ptrace(2) (docs/failures.md#trials)."),
+        "See [zhit-layout](zhit-layout.md), ptrace(2) ([docs/failures.md#trials](../failures.md#trials))."
     );
 }
 

@@ -61,7 +61,7 @@ fn markdown(name: &str, blocks: &[Block]) -> String {
                     continue;
                 }
                 if section == "EXIT CODES" {
-                    page += "\n## Exit codes\n\nSee [the table](../troubleshoot.md#exit-codes).\n";
+                    page += "\n## Exit codes\n\nSee [the table](../failures.md#exit-codes).\n";
                     continue;
                 }
                 format!("## {}", capitalized(heading))

@@ -22,7 +22,6 @@ use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
 use crate::{name_of, named, test};
 
 const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
-const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
 const README: &str = include_str!("../../README.md");
 const RECIPES: &str = include_str!("recipes.md");
@@ -102,7 +101,6 @@ pub(crate) fn trials() -> Vec<Test> {
     let others = [
         test(&[], every_recipe_is_tested).default_tier(),
         test(&[], the_readme_shows_the_output_of_its_first_command).default_tier(),
-        test(&["php"], the_php_example_answers_503_if_no_listener_runs),
         test(
             &["python3", "kubectl", "kubernetes-validate"],
             the_kubernetes_example_passes_strict_validation,
@@ -208,17 +206,6 @@ pub(crate) fn bash(host: &Host, script: &str) -> Ended {
     host.run_program("bash", &["-c", &script]).run()
 }
 
-fn the_php_example_answers_503_if_no_listener_runs() {
-    let page = blocks(DEPLOY).into_iter().find(|block| block.kind == "php");
-    let page = page.expect("a page").text.replace("/run/zhit-pages.sock", "none.sock");
-    let script = format!(
-        "cp libraries/php/zhit.php .; cat > page.php <<'END'\n{page}echo http_response_code();\nEND\nphp page.php"
-    );
-    let host = Host::new();
-    bash(&host, &script).code(0).wrote("503").says("No such file");
-    host.stop();
-}
-
 fn the_readme_shows_the_output_of_its_first_command() {
     let blocks = blocks(README);
     let first = blocks[0].text.lines().next().expect("a command");
@@ -239,7 +226,7 @@ fn every_recipe_is_tested() {
     assert_eq!(scripts("recipes", RECIPES).len(), headings);
 }
 
-/// Generates the cluster's keys first, as `docs/hosts.md` tells users to.
+/// Generates the cluster's keys first, as the example's README tells users to.
 fn the_kubernetes_example_passes_strict_validation() {
     let script =
         "cd \"$ROOM\" && cp -r \"$EXAMPLE\" new && cd new && for key in key web-key; do zhit keygen --out $key; done &&

@@ -2,7 +2,7 @@
 
 /**
  * Options are clean, and only one process uses a Hit after a fork: basics.php ADDRESS_OF_THE_MOCK.
- * It names the classes without their namespace, as docs/deploy.md does.
+ * It names the classes without their namespace, as older applications do.
  */
 
 declare(strict_types=1);

@@ -8,11 +8,9 @@
 //! |---|---|
 //! | a word with a decimal fraction or four digits in a row, such as a time or a pid | the same word with other numbers |
 //! | a Hit's id | any other id |
-//! | an absolute path | the same file in any directory |
+//! | an absolute path | a file whose name matches by these rules, in any directory |
 //! | adjacent replies to a broadcast, such as `alpha/w1: done` | the same lines in any order |
 //! | `…` | any words or, on a line of its own, any lines |
-
-use std::path::Path;
 
 use harness::Test;
 use zhit_core::protocol::HitId;
@@ -72,11 +70,16 @@ fn words_match(shown: &[&str], printed: &[&str]) -> bool {
     }
     if word.starts_with('/') {
         // A directory's name may contain spaces, so the path can span several words.
-        let name = Path::new(word).file_name();
-        let end = printed.iter().position(|part| Path::new(part).file_name() == name);
+        let end = printed
+            .iter()
+            .position(|part| is_equivalent(file_name(word), file_name(part)));
         return end.is_some_and(|end| printed[0].starts_with('/') && words_match(rest, &printed[end + 1..]));
     }
     printed.first().is_some_and(|first| is_equivalent(word, first)) && words_match(rest, &printed[1..])
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
 fn is_equivalent(shown: &str, printed: &str) -> bool {
@@ -113,6 +116,7 @@ fn pids_times_and_the_order_of_replies_may_vary() {
         ("alpha/18428  up 0.3s\n\nrtt 0.490 ms", "alpha/7 up    12s\nrtt 130 ms"),
         ("a4b06fd141eed64f done", "0123456789012345 done"),
         ("layout /home/a.yaml, ok", "layout /tmp/my files/a.yaml, ok"),
+        ("see /var/w1-1613.txt", "see /tmp/w1-77.txt"),
         ("a/w1: x\nb/w1: y\ntotal", "b/w1: y\na/w1: x\ntotal"),
         ("a\n…\nd … g", "a\nb\nc\nd e f g"),
     ] {
