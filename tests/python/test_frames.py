@@ -293,6 +293,37 @@ def test_a_call_that_waits_copies_only_what_can_change(family):
     asyncio.run(page())
 
 
+def upload(address, request):
+    zhit.Pool(address=address).call("store", zhit.Stream(request))
+
+
+def upload_async(address, request):
+    async def pieces():
+        yield request
+
+    asyncio.run(zhit.Pool(address=address).call_async("store", zhit.Stream(pieces())))
+
+
+@pytest.mark.parametrize("call", [ask, ask_async, upload, upload_async])
+def test_bytes_are_uploaded_without_a_copy(family, call, monkeypatch):
+    data, shared, send_now = random.Random(1).randbytes(LARGE // 4 + 1), [], socket.socket.send
+
+    def play(stream, send):
+        while not read_request(stream).endswith(data):  # A job opens its instance first.
+            send(REPLY)
+        send(REPLY)
+
+    def send(connection, part, *flags):
+        sent = send_now(connection, part, *flags)
+        shared.append(sent * (memoryview(part).obj is data))
+        return sent
+
+    monkeypatch.setattr(socket.socket, "send", send)
+    with listener(family, play) as address:
+        call(address, data)
+    assert sum(shared) >= len(data) - 1, sum(shared)  # A short rest is copied.
+
+
 @pytest.mark.parametrize("call", [exchange, exchange_async])
 def test_the_next_listener_gets_the_whole_request(family, call):
     def play(stream, send):

@@ -15,14 +15,15 @@ if TYPE_CHECKING:
     from zhit._serve.session import Session
 
 T = TypeVar("T")
-AnyParts = Union[Iterator[bytes], AsyncIterator[bytes]]
+Part = Union[bytes, memoryview]  # A part of a streamed request. It never changes, so a link needn't copy it.
+AnyParts = Union[Iterator[Part], AsyncIterator[Part]]
 
 
 class Link(Protocol):
     pool_key: str  # The key that the caller sends to enable pickle.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
-    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+    def transfer(self, parts: Iterator[Part], progress: Progress | None) -> Generator[bytes, None, None]:
         """Yields the reply while sending the request. The stream is aborted if `parts` raises or the caller stops reading early."""
 
     def expect_end(self) -> None: ...
@@ -54,7 +55,7 @@ class HitLink(Hit):
             return notes.reply(self._call(request, lambda: notes, progress, at_once=True))
         return self._call(request, Reader, progress)
 
-    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+    def transfer(self, parts: Iterator[Part], progress: Progress | None) -> Generator[bytes, None, None]:
         with self._turn:
             try:
                 yield from self.stream(parts, progress=progress)
@@ -116,7 +117,7 @@ class LocalLink:
         reply = self._run(self._session.answer, request if isinstance(request, bytes) else collect(request))
         return reply if isinstance(reply, bytes) else collect(reply)
 
-    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+    def transfer(self, parts: Iterator[Part], progress: Progress | None) -> Generator[bytes, None, None]:
         self._progress, self._is_cancelled, self._has_noticed = progress, False, False
         reply = self._run(self._session.answer_pieces, _or_cut(parts))
         pieces = iter([reply] if isinstance(reply, bytes) else reply)
@@ -165,10 +166,10 @@ class LocalLink:
             thread.caller = before
 
 
-def _or_cut(parts: Iterator[bytes]) -> Iterator[bytes]:
+def _or_cut(parts: Iterator[Part]) -> Iterator[bytes]:
     """Converts a failure of the source into the error that the method would see in a real server."""
     try:
-        yield from parts
+        yield from map(bytes, parts)
     except Exception as error:
         raise Disconnected("cannot read the stream: its source failed") from error
 

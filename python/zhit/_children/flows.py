@@ -16,14 +16,14 @@ class Flow:
     def __init__(self) -> None:
         self.wake: Callable[[], None] = lambda: None  # Wakes the caller.
         self.arrived: deque[bytes] = deque()
-        self._unsent: deque[bytes | None] = deque()  # None ends the request.
+        self._unsent: deque[bytes | memoryview | None] = deque()  # None ends the request.
         self._is_whole = self._is_over = False
         self._changed = threading.Condition()
 
     def wants_part(self) -> bool:
         return not (self._is_whole or self._is_over) and len(self._unsent) < WAITING_PARTS
 
-    def send(self, part: bytes | None) -> None:
+    def send(self, part: bytes | memoryview | None) -> None:
         with self._changed:
             self._unsent.append(part)
             self._is_whole = part is None

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, 
 from functools import partial
 from typing import TypeVar
 
-from zhit._caller.links import AnyParts
+from zhit._caller.links import AnyParts, Part
 from zhit._children.flows import Flow
 from zhit._wire.messages import ANY_KEY, Packed, Reader
 from zhit._wire.notes import Notes
@@ -150,7 +150,7 @@ class ChildLink(_Link):
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return run(partial(self._exchange, request, progress, notes))
 
-    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+    def transfer(self, parts: Iterator[Part], progress: Progress | None) -> Generator[bytes, None, None]:
         flow = Flow()
         with self._running(Call(b"", None, lambda: flow.wake(), flow)) as call:
             while run(partial(self._await_flow, call, flow, progress)):
