@@ -106,8 +106,8 @@ NATIVE = Question(
     verdict=(
         "Reserving a thread costs zhit a little for each web request. Locally, it earns that back on the calls, except that Python callers "
         "lose to Ice when many threads call at once. Over TLS, Ice wins call by call, because the listener relays each one. "
-        "[`later`](../libraries/README.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls match "
-        "that, and beat it from Java on loopback. **Choose Ice or gRPC** if your "
+        "[`later`](../libraries/reference.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls "
+        "match that, and beat it from Java on loopback. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
         "you only need to spread many short connections over servers that manage themselves."
     ),

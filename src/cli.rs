@@ -281,7 +281,7 @@ enum CommandArgs {
     Serve(Box<serve::ServeArgs>),
     /// Create a socket that opens a Hit for each connection
     ///
-    /// Workers serve the Hits, on this host or on others. docs/callers.md shows clients for Python, PHP, Node, Java,
+    /// Workers serve the Hits, on this host or on others. libraries/README.md lists clients for Python, PHP, Node, Java,
     /// .NET and C.
     ///
     /// Outside a terminal, SIGHUP replaces the listener with a new process without downtime. If CMD is given, it

@@ -1,6 +1,5 @@
-"""Generated Java calls each example that has methods, and the code in the Java client's README works."""
+"""Generated Java calls each example that has methods."""
 
-import re
 import shutil
 import subprocess
 import sys
@@ -8,7 +7,7 @@ import sys
 import fixtures
 import pytest
 from common import generated_java, listens
-from support import LIBRARIES, PATIENCE, ROOT, eventually, free_port
+from support import PATIENCE, ROOT, eventually, free_port
 from wine import wine_site
 
 pytestmark = pytest.mark.needs("javac")
@@ -39,6 +38,24 @@ PDF = """%PDF-1.4
 3 0 obj << /Type /Page /Parent 2 0 R /MediaBox [0 0 100 50] >> endobj
 trailer << /Root 1 0 R >>
 """
+XSLT_MEMBERS = """
+static void transform(Xslt xslt, InputStream style, InputStream xml, OutputStream result) throws IOException {
+    try (Xslt.Stylesheet sheet = xslt.compile(style)) {
+        sheet.apply(xml, result);
+    }
+}
+
+static class FakeXslt implements Xslt {
+    @Override public Stylesheet compile(InputStream style) throws IOException {
+        if (style.read() != '<') throw new Zhit.Raised("InvalidXml", "no XML");
+        return new Stylesheet() {
+            @Override public void apply(InputStream xml, OutputStream result) throws IOException {
+                result.write("4 x Tea".getBytes());
+            }
+        };
+    }
+}
+"""
 TRANSFORMS = """
 for (Xslt xslt : List.of(Xslt.of(hit), new FakeXslt())) {
     transform(xslt, file("invoice.xsl"), file("order.xml"), System.out);
@@ -49,11 +66,6 @@ for (Xslt xslt : List.of(Xslt.of(hit), new FakeXslt())) {
     }
 }
 """
-
-
-def first_block(heading, language):
-    section = (LIBRARIES / "java/README.md").read_text().split(f"\n## {heading}\n")[1]
-    return re.search(rf"^```{language}\n(.*?)^```", section, re.MULTILINE | re.DOTALL)[1]
 
 
 def compiled(source, *packages):
@@ -73,13 +85,12 @@ def printed_by(site, code):
     return site.run(*java, "Caller", site.listener("--wait", "30s"), seconds=3 * PATIENCE)
 
 
-@pytest.mark.needs("bash", "cc", "pkg-config", "/usr/include/libxslt/xslt.h")
-def test_the_code_in_the_readme_works_with_the_server_and_with_its_fake(site):
+@pytest.mark.needs("cc", "pkg-config", "/usr/include/libxslt/xslt.h")
+def test_the_same_code_works_with_libxslt_and_with_its_fake(site):
     shutil.copytree(EXAMPLES / "xslt", site.folder, dirs_exist_ok=True)
     shutil.copy(compiled("xslt/server.c", "libxslt"), site.folder)
-    site.run("bash", "-euc", first_block("Generate typed code", "sh"))
-    members = first_block("Generate typed code", "java") + "static " + first_block("Fakes", "java")
-    java = fixtures.strict_java({"Xslt.java": (site.folder / "Xslt.java").read_text(), "Caller.java": CALLER % (members, TRANSFORMS)})
+    interface = generated_java(site, "Xslt", "./server")
+    java = fixtures.strict_java({"Xslt.java": interface, "Caller.java": CALLER % (XSLT_MEMBERS, TRANSFORMS)})
     site.worker("--server", "--", "./server")
     printed = site.run(*java, "Caller", site.listener("--wait", "30s"))
     assert printed == "4 x Tea: 1.00\n2 x Crème brûlée: 7.00\n InvalidXml\n4 x Tea InvalidXml\n"

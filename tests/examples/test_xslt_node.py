@@ -5,14 +5,35 @@ import re
 import fixtures
 import pytest
 from npm import INSTALL_SECONDS
-from support import LIBRARIES, free_port
+from support import free_port
 
 from . import test_xslt_tomcat as servlet
 
 pytestmark = pytest.mark.needs("bash", "cc", "curl", "node", "npm", "openssl", "pkg-config", "/usr/include/libxslt/xslt.h")
 
 CALL, PRINTED = servlet.blocks("Call it from Node")
-README = (LIBRARIES / "node/README.md").read_text()
+FAKE = """
+import assert from "node:assert/strict";
+import { PassThrough, type Writable } from "node:stream";
+import { Raised } from "zhit";
+import type { Stylesheet, Upload, Xslt } from "./xslt.mts";
+
+async function transform(server: Xslt, xslt: Upload, xml: Upload, into: Writable) {
+  using stylesheet = await server.compile({ xslt });
+  await stylesheet.apply({ xml }, { into });
+}
+
+const [data, into] = [new Blob(["<any/>"]), new PassThrough()];
+let isReleased = false;
+const stylesheet: Stylesheet = {
+  apply: async (_, { into }) => void into.write("4 x Tea"),
+  [Symbol.dispose]: () => void (isReleased = true),
+};
+await transform({ compile: async () => stylesheet }, data, data, into);
+assert.deepEqual([String(into.read()), isReleased], ["4 x Tea", true]);
+const failing: Xslt = { compile: () => Promise.reject(new Raised("cannot parse line 1", ["native:InvalidXml"])) };
+await assert.rejects(transform(failing, data, data, into), { type: "InvalidXml" });
+"""
 
 port, folder = servlet.port, servlet.folder
 test_a_large_invoice_arrives_exactly = servlet.test_a_large_invoice_arrives_exactly
@@ -33,12 +54,7 @@ def test_the_script_prints_what_the_readme_says(output):
     assert output == PRINTED
 
 
-def test_the_clients_readme_generates_the_module_and_tests_it_with_a_fake(shared_site, folder):
-    (generate,) = re.findall(r"^zhit client --local --methods .*", README, re.MULTILINE)
-    (check,) = re.findall(r"`(npx tsc .*?) transform.mts`", README)
-    files = dict(re.findall(r"^```ts\n// (\S+)\n(.*?)^```", README, re.MULTILINE | re.DOTALL))
-    assert list(files) == ["transform.mts", "transform.test.mts"]
-    for name, source in files.items():
-        (folder / name).write_text(source)
-    script = f"rm xslt.mts; {generate}; {check} transform.test.mts; node transform.test.mts"
+def test_a_fake_can_have_handles_and_downloads(shared_site, folder):
+    (folder / "fake.mts").write_text(FAKE)
+    script = "npx tsc --ignoreConfig --noEmit --allowImportingTsExtensions --module nodenext fake.mts; node fake.mts"
     shared_site.run("bash", "-euc", script, cwd=folder)

@@ -7,7 +7,7 @@ Each application in matrix/ listens on 127.0.0.1, at the port in its first argum
     GET /running   counts the other requests in progress, plus the threads or tasks that are still working for the client
 
 The headers Address, Label, Wait and Timeout configure the Hit. An error from the method becomes status 422, and the other statuses follow
-docs/callers.md. Once a response has begun, an error cuts the connection instead. Anything that an application prints fails the test.
+the clients' READMEs. Once a response has begun, an error cuts the connection instead. Anything that an application prints fails the test.
 """
 
 import http.client

@@ -2,13 +2,22 @@
 
 import contextlib
 import http.client
-import re
 from pathlib import Path
 
 import pytest
 from support import LIBRARIES, PATIENCE, equal_bytes, eventually, free_port
 
 pytestmark = [pytest.mark.release, pytest.mark.needs("node", "npm")]
+
+PAGE = """
+import http from "node:http";
+import { Hit } from "zhit";
+
+const [address, port] = process.argv.slice(2);
+http.createServer(async (request, response) => {
+  response.end(await Hit.with(address, { label: request.url }, (hit) => hit.ask("incr x")));
+}).listen(Number(port), "127.0.0.1");
+"""
 
 
 def build(site, folder):
@@ -27,16 +36,15 @@ def test_the_build_is_reproducible(site):
     equal_bytes(build(site, "packages").read_bytes(), build(site, "again").read_bytes())
 
 
-def test_the_readme_example_works_in_an_empty_project(site):
+def test_the_package_works_in_an_empty_project(site):
     package = build(site, "packages")
     site.write("package.json", "{}")
     site.run("npm", "install", "--offline", "--no-audit", "--no-fund", "--no-update-notifier", "--cache", "cache", package)
     installed = site.folder / "node_modules/zhit"
-    assert (installed / "zhit.d.mts").is_file()
+    assert (installed / "zhit.d.mts").is_file() and (installed / "README.md").is_file()
 
     site.worker("--builtin", "echo")
     socket, port = site.listener("--wait", "30s"), free_port()
-    page = re.findall(r"```js\n(.*?)```", (installed / "README.md").read_text(), re.DOTALL)[0]
-    site.start("node", site.write("page.mjs", page.replace("/run/zhit-pages.sock", socket).replace("8080", f'{port}, "127.0.0.1"')))
+    site.start("node", site.write("page.mjs", PAGE), socket, str(port))
     assert eventually("the web server answers", lambda: get(port)) == (200, b"incr x")
     assert get(port) == (200, b"incr x")  # The first page has freed the only slot.

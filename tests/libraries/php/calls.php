@@ -27,7 +27,7 @@ same($shop->call('collections'), [[1, [2]], 'a']);
 $large = random_bytes(3000000);
 same($shop->call('echo', new Bytes($large)) === $large, true);
 
-// Keys that look like numbers: the table of the README.
+// Keys that look like numbers: the table in libraries/reference.md.
 foreach (
     [
         ["{'2024': 5}", '{2024: 5}', (object) [2024 => 5]],

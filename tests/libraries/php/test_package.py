@@ -1,13 +1,18 @@
 """The Composer package."""
 
 import json
-import re
 from pathlib import Path
 
 import pytest
 from support import LIBRARIES, equal_bytes
 
 pytestmark = [pytest.mark.release, pytest.mark.needs("php", "composer")]
+
+PAGE = """<?php
+require 'vendor/autoload.php';
+
+echo (new Zhit\\Hit($argv[1]))->ask('incr x');
+"""
 
 
 def build(site, folder):
@@ -18,7 +23,7 @@ def test_the_build_is_reproducible(site):
     equal_bytes(build(site, "packages").read_bytes(), build(site, "again").read_bytes())
 
 
-def test_the_readme_example_works_in_an_empty_project(site):
+def test_the_package_works_in_an_empty_project(site):
     build(site, "packages")
     site.write("composer.json", json.dumps({"repositories": {"packagist.org": False}}))
     env = {"COMPOSER_HOME": str(site.folder / "home"), "COMPOSER_DISABLE_NETWORK": "1", "COMPOSER_ALLOW_SUPERUSER": "1"}
@@ -27,5 +32,5 @@ def test_the_readme_example_works_in_an_empty_project(site):
 
     site.worker("--builtin", "echo")
     socket = site.listener("--wait", "30s")
-    page = re.findall(r"```php\n(.*?)```", (site.folder / "vendor/zhit/zhit/README.md").read_text(), re.DOTALL)[0]
-    assert site.run("php", site.write("page.php", "<?php\n" + page.replace("/run/zhit-pages.sock", socket))) == "incr x"
+    assert site.run("php", site.write("page.php", PAGE), socket) == "incr x"
+    assert (site.folder / "vendor/zhit/zhit/README.md").is_file()

@@ -32,7 +32,7 @@ private sealed class Payload<T> : Payload
     private readonly ArraySegment<T> _items;
 #endif
 
-    // `value` is an array, a slice or a collection. Only an array is never copied, as the README promises.
+    // `value` is an array, a slice or a collection. Only an array is never copied, as the client reference promises.
     public Payload(Dtype<T> dtype, object value, bool mayBorrow)
     {
         _dtype = dtype;
