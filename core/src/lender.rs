@@ -26,12 +26,17 @@ pub const LOOK_EVERY: Duration = Duration::from_millis(250);
 const WRITE_MAX: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
+/// When the slot [first checks](Lender::look_early) a loan. By then a Python pool's Hit has begun its last job.
+const FIRST_LOOK: Duration = Duration::from_millis(30);
+/// Once a request has run this long, waking the slot for the client's next bytes costs little in comparison.
+const LONG_REQUEST: Duration = Duration::from_millis(5);
+
 const PHASE_BITS: u32 = 3;
 const REQUEST_BITS: u32 = 37;
 const REQUEST_MAX: u64 = (1 << REQUEST_BITS) - 1;
 const HIT_MAX: u64 = u64::MAX >> (PHASE_BITS + REQUEST_BITS);
 
-/// Who may use the connection, and for what. `zhit.h` uses the same numbers.
+/// Who may use the connection, and for what. `zhit.h` and server.py use the same numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
     /// Nobody is serving the connection any more.
@@ -276,6 +281,9 @@ pub struct Lender {
     stuck_since: Option<Moment>,
     /// When the client closed its connection.
     left_at: Option<Moment>,
+    /// When the slot learned that the client has stopped its job.
+    stopped_at: Option<Moment>,
+    first_look_at: Option<Moment>,
     looked_at: Moment,
     /// Set if the last check followed a pause and therefore enforced no timeouts.
     has_paused: bool,
@@ -297,6 +305,8 @@ impl Lender {
             output_at: None,
             stuck_since: None,
             left_at: None,
+            stopped_at: None,
+            first_look_at: None,
             looked_at: now,
             has_paused: false,
             timeout,
@@ -308,6 +318,32 @@ impl Lender {
     /// Limits how long the client may be silent before its first request is complete.
     pub fn expect_request_within(&mut self, limit: Duration) {
         self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
+    }
+
+    /// Adds an early check, so that the slot soon [awaits input](Self::awaits_input) during a long first request.
+    pub fn look_early(&mut self) {
+        self.first_look_at = Some(self.looked_at + FIRST_LOOK);
+    }
+
+    /// Whether the client's next bytes must wake the slot, because they may cancel or stop a long request.
+    pub fn awaits_input(&self) -> bool {
+        self.word.phase == Phase::Run && self.looked_at.since(self.since) >= LONG_REQUEST
+    }
+
+    /// The client has stopped its job without using the connection. Only the worker can enforce that.
+    pub fn on_stop(&mut self, now: Moment) {
+        self.stopped_at.get_or_insert(now);
+    }
+
+    /// Whether a stop ends the loan now. A thread that is reading or writing gets a moment to reach `Run`, where the
+    /// Hit can continue, or to finish its reply.
+    fn must_stop(&self, now: Moment, view: &View) -> bool {
+        self.stopped_at.is_some_and(|at| match view.word.phase {
+            Phase::Lent | Phase::Run => true,
+            Phase::Idle if !view.has_unread => false,
+            Phase::Idle | Phase::Read | Phase::Write => now.since(at) >= WRITE_MAX,
+            Phase::Over | Phase::Back | Phase::Given => false,
+        })
     }
 
     /// How long the client may be silent now.
@@ -419,6 +455,9 @@ impl Lender {
             let left_at = *self.left_at.get_or_insert(now);
             return (now.since(left_at) >= LOOK_EVERY).then_some(Cause::ClientLeft);
         }
+        if self.must_stop(now, view) {
+            return Some(Cause::Needed);
+        }
         if self.has_paused {
             return None;
         }
@@ -502,7 +541,8 @@ impl Lender {
         let is_asked = self.word.requests().begun.is_some();
         let is_writing = matches!(self.word.phase, Phase::Write | Phase::Given);
         let is_stuck = |since| self.looked_at.since(since) >= WRITE_MAX;
-        if is_writing && self.is_late(self.looked_at, self.since) && !self.stuck_since.is_some_and(is_stuck) {
+        let is_overdue = is_writing && self.is_late(self.looked_at, self.since);
+        if (is_overdue && !self.stuck_since.is_some_and(is_stuck)) || self.stopped_at.is_some_and(|at| !is_stuck(at)) {
             return self.looked_at + LOOK_AGAIN;
         }
         let late_at = if is_asked {
@@ -511,7 +551,7 @@ impl Lender {
             None
         };
         let idle_at = self.idle_max().map(|limit| self.active_at + limit);
-        let due = [late_at, idle_at]
+        let due = [late_at, idle_at, self.first_look_at]
             .into_iter()
             .flatten()
             .filter(|due| *due > self.looked_at);

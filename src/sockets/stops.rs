@@ -2,7 +2,7 @@
 //! request.
 //!
 //! Such a client binds its connected socket to an abstract name with `NAME`, and sends the option `stop` over a second
-//! connection. Then each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a
+//! connection. Then each [`Caller`](super::Caller) and loan of this process reads its peer's name. Only the owner of a
 //! socket can name it.
 //!
 //! This works only in `zhit serve --kept`, whose listener and slots share a process. `python/zhit/_launch/watched.py`
@@ -47,7 +47,7 @@ pub fn announce() -> bool {
 
 /// Detects when a connection's client requests a stop by binding its socket to a name.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub struct Watch {
     /// The number of stops at the last check.
     seen: u64,
     is_stopped: bool,
@@ -56,7 +56,7 @@ pub(super) struct Watch {
 impl Watch {
     /// Whether the client has requested a stop. This queries the kernel only if a new stop was announced since the last
     /// check.
-    pub(super) fn is_stopped(&mut self, connection: impl AsFd) -> bool {
+    pub fn is_stopped(&mut self, connection: impl AsFd) -> bool {
         let count = COUNT.load(Ordering::Acquire);
         if std::mem::replace(&mut self.seen, count) != count && !self.is_stopped {
             let peer = getpeername(connection).ok().flatten();

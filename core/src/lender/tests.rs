@@ -775,3 +775,41 @@ fn a_server_that_writes_at_a_deadline_keeps_its_hit() {
     let stopped = std::iter::repeat_n(view(Phase::Write, 5, 1), 20);
     assert_eq!(look_often(Some(500), None, stopped), Some((600, Cause::Late)));
 }
+
+#[test]
+fn a_stop_ends_the_loan_as_soon_as_the_hit_can_continue() {
+    let at = |millis| Moment::ZERO + Duration::from_millis(millis);
+    // Follows the slot's own schedule for a second. The thread changes its phase after 10 ms.
+    let end_of = |before: View, after: View| {
+        let mut lender = Lender::new(at(0), LoanStateWord::first(7), None, None);
+        lender.on_stop(at(0));
+        let mut now = at(0);
+        while lender.look(now, if now < at(10) { &before } else { &after }).is_none() {
+            now = Some(lender.next_look()).filter(|next| *next < at(1000))?;
+        }
+        Some(now)
+    };
+    let (runs, idle) = (view(Phase::Run, 5, 0), view(Phase::Idle, 5, 0));
+    let unread = View {
+        has_unread: true,
+        ..idle
+    };
+    assert_eq!(end_of(runs, runs), Some(at(0)));
+    assert_eq!(end_of(idle, runs), Some(at(10)));
+    assert_eq!(end_of(unread, unread), Some(at(100)));
+    assert_eq!(end_of(view(Phase::Write, 5, 0), idle), None, "the job has finished");
+}
+
+#[test]
+fn only_a_long_request_lets_its_client_wake_the_slot() {
+    let mut lender = Lender::new(Moment::ZERO, LoanStateWord::first(7), None, None);
+    lender.look_early();
+    lender.look(Moment::ZERO + Duration::from_millis(1), &view(Phase::Run, 5, 0));
+    assert!(!lender.awaits_input());
+    assert_eq!(lender.next_look(), Moment::ZERO + FIRST_LOOK);
+    lender.look(lender.next_look(), &view(Phase::Run, 5, 0));
+    assert!(lender.awaits_input());
+    assert_eq!(lender.next_look(), Moment::ZERO + FIRST_LOOK + LOOK_EVERY);
+    lender.look(lender.next_look(), &view(Phase::Idle, 5, 5));
+    assert!(!lender.awaits_input());
+}

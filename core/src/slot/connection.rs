@@ -17,7 +17,7 @@
 //! also waits here if it has sent more than one request, or more than 192 KiB. If the whole worker dies, the listener
 //! decides, using its own copy of the connection ([`passed_connection`](crate::passed_connection)).
 //!
-//! Connections are lent only to servers that use `zhit.h`, and never for `raw` or recorded Hits.
+//! Connections are lent only to servers that use `zhit.h` or server.py, and never for `raw` or recorded Hits.
 //!
 //! This type decides, and an [`Io`] moves the connection. [`lender`](crate::lender) decides when a loan ends.
 

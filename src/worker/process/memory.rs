@@ -18,10 +18,10 @@ use super::crash::Crash;
 use crate::os::MappedWords;
 
 const PAGE_WORDS: usize = FAILURE + 64;
-const _: () = assert!(PAGE_WORDS * 8 == 4800, "`_SLOT_BYTES` in server.py");
+const _: () = assert!(PAGE_WORDS == 600, "`_PAGE_WORDS` in server.py");
 
-/// The first page: a magic number by which the server recognizes the memory, and the version of loans that the server
-/// supports. Python servers take no loans, and write all ones.
+/// The first page: a magic number by which the server recognizes the memory, and the version of loans that
+/// `zhit.h` supports. Python servers write all ones there.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
 /// Nonzero if the server asks to be replaced. Python servers write this word, too.
@@ -36,9 +36,13 @@ const TRACEBACK_PIPE: usize = 11;
 const BLOCKS: usize = 12;
 /// A Python server's checksum of its module in the low half. The word is 0 if it has none.
 const BUILD: usize = 13;
+/// The version of loans that a Python server supports, or 0.
+const PYTHON_VERSION: usize = 14;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
+/// `_LOANS` in server.py.
+const PYTHON_LOANS: u64 = 1;
 
 /// The layout of a slot's page.
 const WORD: usize = 0;
@@ -105,7 +109,7 @@ impl LoanMemory {
     /// Whether the server takes loans. Its version must match exactly, because a server that follows other rules for
     /// them could run an incomplete request.
     pub fn is_used(&self) -> bool {
-        self.words.load(VERSION) == LOANS
+        self.words.load(VERSION) == LOANS || self.words.load(PYTHON_VERSION) == PYTHON_LOANS
     }
 
     /// Whether the server has found this memory, which shows that it uses one of zhit's libraries.
@@ -302,6 +306,11 @@ pub(crate) mod tests {
         for version in [0, LOANS - 1, LOANS, LOANS + 1, u64::MAX] {
             memory.words.store(VERSION, version);
             assert_eq!(memory.is_used(), version == LOANS, "version {version}");
+        }
+        for version in [0, PYTHON_LOANS, PYTHON_LOANS + 1] {
+            memory.words.store(PYTHON_VERSION, version);
+            assert_eq!(memory.is_used(), version == PYTHON_LOANS, "version {version}");
+            assert!(!memory.is_native());
         }
     }
 

@@ -28,7 +28,7 @@ pub use self::answered::{Answered, AnsweredRequest};
 use super::claim::Claim;
 use super::connection::ServerConnection;
 use crate::net::{Interest, Poll};
-use crate::sockets::copy_first_bytes;
+use crate::sockets::{copy_first_bytes, stops};
 use crate::worker::handler::RunningHandler as _;
 use crate::worker::process::memory::{LoanMemory, SlotMemory};
 
@@ -120,8 +120,8 @@ impl Loan {
     /// Adds the events that need a turn to `poll`.
     pub fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         self.server.wait_for(0, poll);
-        if let Some(connection) = self.lent.watched() {
-            poll.connection(connection, Interest::NONE);
+        if let Some(interest) = self.lent.interest() {
+            poll.connection(self.lent.connection(), interest);
         }
     }
 }
@@ -196,6 +196,9 @@ pub struct LentConnection {
     progress: Option<Progress>,
     /// Whether the client has closed its connection.
     has_left: bool,
+    /// Whether the client has at least closed its writing side. The connection is then always readable.
+    has_sent_all: bool,
+    stop: stops::Watch,
     /// Set if the slot must check immediately, because it does not know what the client has sent.
     must_look: bool,
     /// Whether the thread was waiting for the client at the last check.
@@ -260,6 +263,7 @@ impl LentConnection {
             Err(_) => return Err(connection),
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
+        lender.look_early();
         if let Some(limit) = terms.first_request_within {
             lender.expect_request_within(limit);
         }
@@ -273,6 +277,8 @@ impl LentConnection {
             lender,
             progress: None,
             has_left: false,
+            has_sent_all: false,
+            stop: stops::Watch::default(),
             must_look,
             awaits_caller: false,
         })
@@ -282,7 +288,12 @@ impl LentConnection {
     /// worker or died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
         self.must_look = false;
-        self.has_left |= has_hung_up(&self.connection);
+        let hangups = hangups(&self.connection);
+        self.has_left |= hangups.intersects(!PollFlags::RDHUP);
+        self.has_sent_all |= !hangups.is_empty();
+        if self.stop.is_stopped(&self.connection) {
+            self.lender.on_stop(now);
+        }
         for _ in 0..TRIES_MAX {
             let word = self.memory.word();
             if !self.lender.is_possible(word) {
@@ -472,14 +483,11 @@ impl LentConnection {
         }
     }
 
-    /// The client's connection, if the slot must watch it for a disconnect. That is needed only during a request;
-    /// between requests, the server's thread notices a disconnect itself.
-    pub fn watched(&self) -> Option<&OwnedFd> {
-        if self.is_running() && !self.has_left {
-            Some(&self.connection)
-        } else {
-            None
-        }
+    /// Whether the slot must watch the client's connection for a disconnect, and for what else. That is needed only
+    /// during a request; between requests, the server's thread notices a disconnect itself.
+    fn interest(&self) -> Option<Interest> {
+        let input = Interest::READ.when(self.lender.awaits_input() && !self.has_sent_all);
+        (self.is_running() && !self.has_left).then_some(input)
     }
 
     /// The client's connection.
@@ -518,11 +526,11 @@ impl LentConnection {
     }
 }
 
-/// Whether the client has closed its connection, and not only its writing side.
-fn has_hung_up(connection: &OwnedFd) -> bool {
-    let mut fds = [PollFd::new(connection, PollFlags::empty())];
+/// What the client has closed. `RDHUP` alone means only its writing side.
+fn hangups(connection: &OwnedFd) -> PollFlags {
+    let mut fds = [PollFd::new(connection, PollFlags::RDHUP)];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    rustix::event::poll(&mut fds, Some(&at_once)).is_ok_and(|ready| ready > 0)
+    rustix::event::poll(&mut fds, Some(&at_once)).map_or(PollFlags::empty(), |_| fds[0].revents())
 }
 
 /// Whether the client has left so much unread that a writer has to wait.
