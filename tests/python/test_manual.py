@@ -53,11 +53,9 @@ def test_the_examples_outside_the_manual_print_what_they_show(site):
 
 
 @pytest.mark.needs("c++")
-def test_the_page_on_bindings_shows_what_its_examples_print(site):
-    """The server consists of the blocks `cpp` that a block `pycon` follows, except for the first one, which needs Xapian."""
-    page = "libraries/c/bindings.md"
-    found = blocks(page)
-    parts = [text for (kind, text), (following, _) in zip(found[1:], found[2:]) if (kind, following) == ("cpp", "pycon")]
+def test_the_examples_of_bindings_print_what_they_show(site):
+    page = "tests/python/bindings.md"
+    parts = [text for kind, text in blocks(page) if kind == "cpp"]
     source = '#include "zhit.hpp"\nint main() {\nzhit::server server;\n' + "".join(parts) + "return server.serve();\n}\n"
     serve(site, fixtures.c(source, name="example.cpp"))
     run_examples(site, page)

@@ -5,7 +5,7 @@ import shutil
 
 import fixtures
 import pytest
-from support import LIBRARIES, ROOT, Site, eventually
+from support import ROOT, Site, eventually
 
 pytestmark = pytest.mark.needs("bash")
 
@@ -23,17 +23,6 @@ def check_session(site: Site, serve: str, session: str) -> None:
     assert steps, session
     for command, output in steps:
         assert site.run("bash", "-euc", command) == output
-
-
-@pytest.mark.needs("cc", "c++")
-def test_the_c_guide_prints_what_it_shows(site):
-    source, script, session = (block("docs/c.md", kind, after="`notes.cpp`") for kind in ("cpp", "sh", "console c++"))
-    compiles, _, serves = script.partition("\n")
-    # examples/test_c_guide.py compiles the same files, so the two tests share one build.
-    headers = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
-    files = {"notes.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
-    shutil.copy(fixtures.by_script(compiles, files) / "notes", site.folder)
-    check_session(site, serves, session)
 
 
 @pytest.mark.needs("cc", "/usr/include/glpk.h")
