@@ -60,11 +60,17 @@ class _Feed:
             self.futures.popleft()[0].cancel()
 
 
-class Results(Iterator[Any]):
-    """The iterator that `map` returns. It submits the first jobs at once; if it is never read or closed, `Jobs.wait` submits the rest."""
+class Results(itertools.chain):  # type: ignore[type-arg]
+    """The iterator that `map` returns. It submits the first jobs at once; if it is never read or closed, `Jobs.wait` submits the rest.
 
-    def __init__(
-        self,
+    It inherits `__next__` from C, because a Python method would take longer than a small item's job."""
+
+    _begin: Callable[[], None]
+    _feed: _Feed
+    _results: Generator[Any, None, None]
+
+    def __new__(  # noqa: PYI034
+        cls,
         jobs: Jobs,
         options: Options,
         name: str,
@@ -76,41 +82,38 @@ class Results(Iterator[Any]):
         timeout: float | None = None,
         return_exceptions: bool = False,
         submit: Callable[[list[Any]], Future[list[Any]]] | None = None,
-    ) -> None:
+    ) -> Results:
         """`ahead` is the number of jobs to submit in advance, or None for all. `timeout` limits the total wait for results. `submit`
         replaces `jobs.submit`: it takes the items of one job, and returns the future of their results."""
 
         def submit_job(items: list[Any]) -> Future[Any]:
             return jobs.submit(options, name, items[0], NO_KEYWORDS) if len(items) == 1 else jobs.submit(options, name, tuple(items))
 
+        def begin() -> None:
+            while unread:
+                jobs.remove_unread(unread.pop())
+
         ends_at = None if timeout is None else time.monotonic() + timeout
-        self._jobs, self._feed = jobs, _Feed(submit or submit_job, iter(items), chunksize)
-        self._feed.fill(ahead)
-        if ahead is None and self._feed.problem:
-            raise self._feed.problem
-        self._results = _results(self._feed, ahead, ends_at, return_exceptions, has_lists=submit is not None)
-        self._finish: Finish | None = None
-        if self._feed.items is None and not self._feed.problem:
-            return
-        if has_length or self._feed.problem:
-            self._finish = functools.partial(_finish, jobs, name, self._feed, weakref.ref(self))
+        feed = _Feed(submit or submit_job, iter(items), chunksize)
+        feed.fill(ahead)
+        if ahead is None and feed.problem:
+            raise feed.problem
+        unread: list[Finish] = []
+        results = _results(begin, feed, ahead, ends_at, return_exceptions, has_lists=submit is not None)
+        self = super().__new__(cls, results)
+        self._begin, self._feed, self._results = begin, feed, results
+        if feed.items is None and not feed.problem:
+            return self
+        if has_length or feed.problem:
+            unread.append(functools.partial(_finish, jobs, name, feed, weakref.ref(self)))
         else:
             problem = (
                 f"cannot finish map({name}): its results were never read, and its input has no length, so only its first "
-                f"{len(self._feed.futures) * chunksize} items have run; read the results, or pass a list"
+                f"{len(feed.futures) * chunksize} items have run; read the results, or pass a list"
             )
-            self._finish = lambda: problem
-        jobs.add_unread(self._finish)
-
-    def __next__(self) -> Any:
-        if self._finish:
-            self._begin()
-        return next(self._results)
-
-    def _begin(self) -> None:
-        finish, self._finish = self._finish, None
-        if finish:
-            self._jobs.remove_unread(finish)
+            unread.append(lambda: problem)
+        jobs.add_unread(unread[0])
+        return self
 
     def close(self) -> None:
         """Cancels the jobs that have not started."""
@@ -119,7 +122,10 @@ class Results(Iterator[Any]):
         self._feed.cancel()
 
 
-def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_exceptions: bool, has_lists: bool) -> Generator[Any, None, None]:
+def _results(
+    begin: Callable[[], None], feed: _Feed, ahead: int | None, ends_at: float | None, return_exceptions: bool, has_lists: bool
+) -> Generator[Any, None, None]:
+    begin()
     try:
         while feed.futures:
             future, count = feed.futures[0]

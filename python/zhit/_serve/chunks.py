@@ -2,49 +2,60 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from time import monotonic
 from typing import Any
 
+from zhit._wire import pickles, rows
 from zhit._wire.messages import Packed, joined
 from zhit.client import Lost
 
 CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
+Outcome = Any  # A scalar, a list with the parts of a whole reply, or a tuple: a pickle, and the list that gets its position.
+
+
+def paced(items: Iterable[Any], is_cancelled: Callable[[], bool]) -> Iterator[Any]:
+    """Yields the items for as long as the caller waits for their results."""
+    check_at = monotonic() + CHECK_SECONDS
+    for item in items:
+        yield item
+        if monotonic() > check_at:
+            check_at = monotonic() + CHECK_SECONDS
+            if is_cancelled():
+                raise Lost("cannot finish the chunk: its caller has stopped waiting")
+
 
 class Results:
-    def __init__(self) -> None:
-        self._values: list[Any] = []
-        self._encoded: list[int] = []  # The positions of the values that are a whole reply, or a bare pickle that names classes.
-        self._builtin: list[int] = []  # The positions of the other bare pickles.
+    def __init__(self, accepted: Sequence[str]) -> None:
+        self.values: list[Any] = []
+        self.encoded: list[int] = []  # The positions of the values that are a whole reply, or a bare pickle that names classes.
+        self.builtin: list[int] = []  # The positions of the other bare pickles.
+        self.pickler = pickles.ChunkPickler() if pickles.BARE in accepted else None
+        self.rows = rows.Packer(self.pickler if rows.ROWS in accepted else None, self.builtin)
 
-    def collect(self, outcomes: Iterator[Any], is_cancelled: Callable[[], bool] | None) -> None:
-        """Runs the items. Each outcome is a scalar, a `BarePickle`, or a list with the parts of a whole reply."""
-        values, check_at = self._values, time.monotonic() + CHECK_SECONDS
-        for outcome in outcomes:
-            if type(outcome) is tuple:
-                outcome, is_builtin = outcome
-                (self._builtin if is_builtin else self._encoded).append(len(values))
-            elif type(outcome) is list:
-                self._encoded.append(len(values))
-                outcome = joined(outcome)  # The parts may point into memory that the next item changes.
-            values.append(outcome)
-            if is_cancelled and (now := time.monotonic()) > check_at:
-                check_at = now + CHECK_SECONDS
-                if is_cancelled():
-                    raise Lost("cannot finish the chunk: its caller has stopped waiting")
+    def add(self, outcome: Outcome) -> None:
+        if type(outcome) is tuple:
+            outcome, positions = outcome
+            positions.append(len(self.values))
+        elif type(outcome) is list:
+            self.encoded.append(len(self.values))
+            outcome = joined(outcome)  # The parts may point into memory that the next item changes.
+        self.values.append(outcome)
 
-    def pack(self, encode: Callable[[object], Packed], error_reply: Callable[[Exception], Packed], has_bare_pickles: bool) -> Packed:
-        if not has_bare_pickles:
-            return encode([self._values, self._encoded])
+    def pack(self, encode: Callable[[object], Packed], error_reply: Callable[[Exception], Packed]) -> Packed:
+        if not self.pickler:
+            return encode([self.values, self.encoded])
+        groups = self.rows.groups
+        whole = [self.values, self.encoded, self.builtin, *([groups] if groups else ())]
         try:
-            return encode([self._values, self._encoded, self._builtin])
+            return encode(whole)
         except ValueError:  # The reply is too large. A scalar that exceeds the limit by itself must not fail the other items.
-            scalars = set(range(len(self._values))).difference(self._encoded, self._builtin)
+            scalars = set(range(len(self.values))).difference(self.encoded, self.builtin, *(group[-1] for group in groups))
         for position in scalars:
             try:
-                encode(self._values[position])
+                encode(self.values[position])
             except ValueError as error:
-                self._values[position] = joined(error_reply(error))
-                self._encoded.append(position)
-        return encode([self._values, self._encoded, self._builtin])
+                self.values[position] = joined(error_reply(error))
+                self.encoded.append(position)
+        return encode(whole)

@@ -29,7 +29,7 @@ def set_up_django() -> None:
 
 def renew_connections() -> None:
     """Closes this thread's connections if they are broken or older than CONN_MAX_AGE, as Django does around each web request."""
-    if (db := _configured_db()) is not None:
+    if "django.db" in sys.modules and (db := _configured_db()) is not None:
         db.reset_queries()
         db.close_old_connections()
 

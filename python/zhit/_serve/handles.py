@@ -133,7 +133,7 @@ class Handles:
         return objects
 
     def generators(self) -> list[Generator[Any, Any, Any]]:
-        return [item for item in self._objects.values() if self.is_generator(item)]
+        return [*filter(self.is_generator, self._objects.values())] if self._objects else []
 
 
 def refuse_async(value: Any) -> None:

@@ -16,8 +16,9 @@ from zhit import server
 from zhit.server import thread
 
 METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
+_SLOTS_KEPT = 1024  # How many slots' offsets are cached.
 
-_WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s3x"), struct.Struct(f"{ERROR_BYTES}sx")
+_WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}sx2s"), struct.Struct(f"{ERROR_BYTES}sx")
 _AUXILIARY = b"\0\1"  # Stands in place of the exception's name, where it reads as an empty text.
 
 # In the request `all`, the method's name ends early. Its last word has these bits, and between them the count of returned methods.
@@ -128,19 +129,19 @@ class _Timer:
 class _InMemory(Namer):
     __slots__ = ("_all_stamp", "_calls_at", "_first", "_memory", "_returned", "_running_at", "_stamp", "_table_at", "_timer")
 
-    def __init__(self, memory: mmap.mmap, slot_at: int, table_at: int) -> None:
-        self._memory, self._table_at = memory, table_at
+    def __init__(self, memory: mmap.mmap, first_at: int, running_at: int, calls_at: int, table_at: int) -> None:
+        self._memory, self._running_at, self._calls_at = memory, running_at, calls_at
+        self._table_at = table_at
         self._timer: _Timer | None = None
-        self._running_at = slot_at + _RUNNING * _WORD.size
-        self._calls_at = slot_at + _LAST * _WORD.size
-        self._first: int = _WORD.unpack_from(memory, slot_at + _FIRST * _WORD.size)[0]
+        self._first: int = _WORD.unpack_from(memory, first_at)[0]
         self._stamp = 0  # Of the last request that was reported.
         self._all_stamp = self._returned = 0  # Of the last request `all`.
 
-    def begin(self, method: str) -> None:
+    def begin(self, method: str, mark: bytes = b"") -> None:
         if connection := thread.connection:
             stamp = self._stamp = self._first + connection.request
-            _CALL.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES, stamp, method.encode("utf-8", "replace"))
+            at = self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES
+            _CALL.pack_into(self._memory, at, stamp, method.encode("utf-8", "replace"), mark)
             _WORD.pack_into(self._memory, self._running_at, stamp)
             if stamp == self._all_stamp:
                 self._write_count()
@@ -149,8 +150,9 @@ class _InMemory(Namer):
 
     def begin_auxiliary(self, name: str = "") -> None:
         if name or not self._has_begun():
-            self.begin(name)
-        self._write_error(_AUXILIARY)
+            self.begin(name, _AUXILIARY)
+        else:
+            self._write_error(_AUXILIARY)
 
     def raised(self, error: BaseException) -> None:
         if not self._has_begun():
@@ -227,11 +229,25 @@ def of_this_hit() -> Namer:
         with contextlib.suppress(OSError):  # Otherwise the reply would be delayed until TCP acknowledges the frame with the name.
             connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return _InFrames()
-    (memory, totals_at, tables_at), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
-    slot_at = totals_at + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
-    if slot_at >= (tables_at or len(memory)):
-        return Namer()
-    return _InMemory(memory, slot_at, tables_at and tables_at + int(number) * _TABLE_BYTES)
+    section = _section_of(server._memory, connection.slot)
+    return _InMemory(*section) if section else Namer()
+
+
+def word_at(file: int, offset: int) -> int:
+    """Reads the shared memory without a system call."""
+    word: int = _WORD.unpack_from(_mapped(file)[0], offset)[0]
+    return word
+
+
+@functools.lru_cache(_SLOTS_KEPT)
+def _section_of(file: int, slot: str) -> tuple[mmap.mmap, int, int, int, int] | None:
+    """Returns the arguments of a slot's `_InMemory`, or None if the memory has no section for it."""
+    (memory, totals_at, tables_at), number = _mapped(file), slot.rpartition("/")[2]
+    at = totals_at + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
+    if at >= (tables_at or len(memory)):
+        return None
+    table_at = tables_at and tables_at + int(number) * _TABLE_BYTES
+    return memory, at + _FIRST * _WORD.size, at + _RUNNING * _WORD.size, at + _LAST * _WORD.size, table_at
 
 
 @functools.cache

@@ -36,7 +36,7 @@ def child_of(parent: object, state: object) -> Iterator[None]:
 
 def forget() -> None:
     """Clears the current span, in case the class left one active. Call this between Hits."""
-    if contexts := _contexts():
+    if "opentelemetry.trace" in sys.modules and (contexts := _contexts()):
         trace = sys.modules["opentelemetry.trace"]
         if trace.get_current_span() is not trace.INVALID_SPAN:
             contexts.attach(trace.set_span_in_context(trace.INVALID_SPAN))

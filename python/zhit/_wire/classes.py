@@ -196,12 +196,14 @@ def hook_of(cls: Target, name: str) -> Callable[..., object] | None:
 def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
     """Raises `AttributeError` unless callers may use this name."""
     if name.startswith("_"):
-        raise AttributeError(
-            f"cannot use {cls.__name__}.{name[:100]}: it is private; callers can use only names without a leading underscore"
-        )
+        raise private(cls, name)
     if name in hooks:
         moment = "when the with block ends" if name == "close" else "when a server starts"
         raise AttributeError(f"cannot call {cls.__name__}.{name}: zhit calls it {moment}")
+
+
+def private(cls: type, name: str) -> AttributeError:
+    return AttributeError(f"cannot use {cls.__name__}.{name[:100]}: it is private; callers can use only names without a leading underscore")
 
 
 def is_method(cls: type, name: str) -> bool:
@@ -220,7 +222,7 @@ def hides_method(instance: object) -> bool:
     cls: type = type(instance)
     try:
         names = _functions_of(cls)
-        return bool(names and cls.__dictoffset__) and not instance.__dict__.keys().isdisjoint(names)
+        return not instance.__dict__.keys().isdisjoint(names) if names and cls.__dictoffset__ else False
     except Exception:  # noqa: BLE001 - the class overrides `__dict__`, so the caller has to ask for each name
         return True
 

@@ -49,17 +49,18 @@ def _json_writer() -> Callable[[object, int], Iterable[str]]:
 
 
 _write_json = _json_writer()
-read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
+_decoder: Any = json.JSONDecoder(parse_constant=_refuse_constant)
+read_json, _scan_json = _decoder.raw_decode, _decoder.scan_once
 
 
 def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
     """Serializes a message. Its values and `buffers` must come from the same `Encoder`."""
-    total = 0
+    room = JOIN_BYTES
     if buffers:
-        message["buffers"] = sizes = list(map(len, buffers))  # type: ignore[typeddict-unknown-key]
-        total = sum(sizes)
+        message["buffers"] = sizes = [*map(len, buffers)]  # type: ignore[typeddict-unknown-key]
+        room -= sum(sizes)
     line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
-    if len(line) + total <= JOIN_BYTES:
+    if len(line) <= room:
         return b"".join([line, *buffers]) if buffers else line
     check_line("send", len(line) - 1)
     return [line, *buffers]
@@ -92,14 +93,16 @@ def read(source: bytes | Reader) -> tuple[Any, Buffers]:
     line, has_end, rest = source.partition(b"\n")
     if not has_end:
         return collect([source]).finish()
-    message, end = parse(line), 0
-    buffers = []
-    for size in _sizes(message) if "buffers" in message else ():
-        buffers.append(io.BytesIO(rest[end : end + size]))
-        end += size
-    if end != len(rest):
-        raise ValueError(f"cannot read the message: it is {'longer' if end < len(rest) else 'shorter'} than its buffers")
-    return message, buffers if buffers or _has_markers(line) else None
+    message = parse(line)
+    if rest or "buffers" in message:
+        buffers, end = [], 0
+        for size in _sizes(message):
+            buffers.append(io.BytesIO(rest[end : (end := end + size)]))
+        if end != len(rest):
+            raise ValueError(f"cannot read the message: it is {'longer' if end < len(rest) else 'shorter'} than its buffers")
+        if buffers:
+            return message, buffers
+    return message, [] if _has_markers(line) else None
 
 
 def decode(
@@ -154,11 +157,12 @@ def parse(line: bytes) -> Fields:
         _check_depth(line)
     try:
         text = line.decode("utf-8", "surrogatepass").strip(" \t\r")
-        message, end = read_json(text)
+        message, end = _scan_json(text, 0)
         if end < len(text):
             raise ValueError("the line goes on after its JSON")
-    except ValueError as error:
-        raise ValueError(f"cannot read the message: {error}; {_SEND_JSON}") from None
+    except (ValueError, StopIteration) as error:
+        problem = json.JSONDecodeError("Expecting value", text, error.value) if isinstance(error, StopIteration) else error
+        raise ValueError(f"cannot read the message: {problem}; {_SEND_JSON}") from None
     if type(message) is not dict or "$" in message:
         raise ValueError("cannot read the message: its line must be a JSON object without the key $")
     return message

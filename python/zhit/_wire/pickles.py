@@ -13,9 +13,10 @@ import os
 import pickle
 import sys
 import sysconfig
+import weakref
 from collections.abc import Callable, Iterator
-from types import FunctionType
-from typing import Any, NamedTuple, NoReturn
+from types import FunctionType, MemberDescriptorType
+from typing import Any, NamedTuple, NoReturn, Optional
 
 from zhit._wire import arrays, classes, copies, deferred, exception_parts, lazy, states, symbols, values
 from zhit._wire.aliases import travels_in
@@ -31,6 +32,8 @@ BARE = "bare pickles"  # In `accept`: a chunk's results may be pickles without a
 
 Found = dict[tuple[str, str], Any]  # Classes and functions, by module and name.
 BarePickle = tuple[bytes, bool]  # A pickle without out-of-band parts, and whether it contains only built-in scalars and containers.
+
+_Reducer = Optional[Callable[["_Pickler", Any], Any]]  # None leaves the value to pickle.
 
 _STOP = pickle.STOP[0]
 _PLAIN_ARGUMENTS = {*SCALARS, Upload}
@@ -116,6 +119,18 @@ class ChunkPickler:
         self._stream = _Stream(Encoder())
         self._pickler = _Pickler(self._stream)
         self._pickler.sends_keys = self._pickler.has_short_tuples = True
+
+    def layout_of(self, kind: type) -> tuple[str, tuple[str, ...]]:
+        """Returns where an object's whole state is, and the names of its slots. The layout is empty if copying takes more than that."""
+        copying = _copying_of(kind)
+        return (copying.layout, copying.slots) if copying.layout and self._pickler._choose(kind) is copying.reducer else ("", ())
+
+    def pack_class(self, kind: type) -> bytes | None:
+        try:
+            outcome = self.pack(kind, None)
+        except (TypeError, ValueError):  # Each result then fails with its own message.
+            return None
+        return outcome[0] if isinstance(outcome, tuple) else None
 
     def pack(self, value: object, refer: Refer | None) -> BarePickle | Packed:
         """Returns a whole reply if the value has out-of-band parts. Those are not copied yet."""
@@ -225,7 +240,7 @@ class _Pickler(pickle.Pickler):
         self._stream = stream
         self._trials: _Trials | None = None
         self._cached: dict[type, list[str]] = {}  # The cached properties of each class.
-        self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
+        self._reducers: dict[type, _Reducer] = {}
         self._has_new_class = False
         self._order_sensitive: set[type] = set()  # The classes that may depend on the memory order of their arrays.
         self._is_plain = True  # True until we see an object of such a class.
@@ -241,7 +256,7 @@ class _Pickler(pickle.Pickler):
         self._is_plain, self._trials, self.last = True, None, None
         if self._has_new_class:
             self._has_new_class = False
-            if not all(map(_is_permanent, self._reducers)):
+            if not all(map(is_permanent, self._reducers)):
                 self._reducers, self._cached, self._order_sensitive = {}, {}, set()
 
     def reducer_override(self, value: Any) -> Any:
@@ -260,7 +275,7 @@ class _Pickler(pickle.Pickler):
         reducer = self._reducers[kind]
         return reducer(self, value) if reducer else NotImplemented
 
-    def _choose(self, kind: type) -> Callable[[_Pickler, Any], Any] | None:
+    def _choose(self, kind: type) -> _Reducer:
         if kind is FunctionType or issubclass(kind, type):
             return lambda pickler, definition: (pickler.sender or copies).reduce(definition)
         if kind is copies.CACHE_WRAPPER:
@@ -281,27 +296,10 @@ class _Pickler(pickle.Pickler):
             return None if kind in states.ITERATORS else _Pickler._lazy
         if self.sends_keys and (proxy := imported("multiprocessing.managers", "BaseProxy")) and issubclass(kind, proxy):
             return _Pickler._proxy
-        packages = _packages_of_hooks(kind)
-        if issubclass(kind, BaseException):
-            is_ordinary = packages <= {"builtins"} or exception_parts.is_stand_in(kind)
-            return _Pickler._exception if is_ordinary and not issubclass(kind, exception_parts.GROUP) else None
-        if not packages:
-            if hasattr(kind, "__del__"):
-                return _Pickler._refuse
-            creator = states.creator_of(kind)
-            if creator is tuple and self.has_short_tuples and not kind.__dictoffset__ and kind.__basicsize__ == tuple.__basicsize__:
-                return lambda _, value: (_tuple, (kind, tuple(tuple.__iter__(value))))
-            if creator in _IMMUTABLE:
-                return lambda pickler, value: pickler._immutable(value, creator)
-            if creator is object and values.is_dataclass(kind):
-                described = states.described_fields(kind)
-                return (lambda pickler, value: pickler._dataclass(value, described)) if described or not _is_ordinary(kind) else None
-        elif kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES:
+        copying = _copying_of(kind)
+        if copying.is_order_sensitive:
             self._order_sensitive.add(kind)
-            return _Pickler._subclass
-        if _package_of(kind) not in _PLAIN_PACKAGES:
-            self._order_sensitive.add(kind)
-        return None
+        return copying.reducer
 
     def _lazy(self, value: object) -> Any:
         """Refuses lazy iterators such as `map`, whose function would otherwise run in the receiver."""
@@ -329,6 +327,9 @@ class _Pickler(pickle.Pickler):
 
     def _immutable(self, value: Any, base: Any) -> Any:
         return base.__new__, (type(value), *base.__getnewargs__(value)), *self._state(value, values.slots_of(value))
+
+    def _bare_tuple(self, value: Any) -> Any:
+        return (_tuple, (type(value), tuple(tuple.__iter__(value)))) if self.has_short_tuples else self._immutable(value, tuple)
 
     def _dataclass(self, value: Any, described: list[str]) -> Any:
         fields = states.stored_elsewhere(value, described) if described else {}
@@ -392,6 +393,68 @@ class _Pickler(pickle.Pickler):
         return _records, (sys.modules["numpy"].asarray(value), type(value))
 
 
+class _Copying(NamedTuple):
+    """How the objects of a class are copied. It must not refer to the class."""
+
+    reducer: _Reducer
+    is_order_sensitive: bool = False  # Whether the objects may depend on the memory order of their arrays.
+    layout: str = ""  # "dict", "slots" or "tuple" if that is the object's whole state, and copying it runs no code of the class.
+    slots: tuple[str, ...] = ()
+
+
+_copyings: weakref.WeakKeyDictionary[type, tuple[object, _Copying]] = weakref.WeakKeyDictionary()
+
+
+def _copying_of(kind: type) -> _Copying:
+    """Inspecting a class takes longer than a whole call, so it is repeated only if the class's hooks or number of attributes change."""
+    hooks = [*map(id, map(kind.__dict__.get, _HOOKS))]
+    stamp = kind in copyreg.dispatch_table, hooks, [*map(len, map(vars, kind.__mro__))]
+    known = _copyings.get(kind)
+    if not known or known[0] != stamp:
+        known = _copyings[kind] = stamp, _inspect(kind)
+    return known[1]
+
+
+def _inspect(kind: type) -> _Copying:
+    packages = _packages_of_hooks(kind)
+    if issubclass(kind, BaseException):
+        is_ordinary = packages <= {"builtins"} or exception_parts.is_stand_in(kind)
+        return _Copying(_Pickler._exception if is_ordinary and not issubclass(kind, exception_parts.GROUP) else None)
+    is_foreign = _package_of(kind) not in _PLAIN_PACKAGES
+    if packages:
+        is_forgetful = kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES
+        return _Copying(_Pickler._subclass, True) if is_forgetful else _Copying(None, is_foreign)
+    if hasattr(kind, "__del__"):
+        return _Copying(_Pickler._refuse)
+    creator = states.creator_of(kind)
+    if creator is tuple and not kind.__dictoffset__ and kind.__basicsize__ == tuple.__basicsize__:
+        return _Copying(_Pickler._bare_tuple, layout="tuple")
+    if creator in _IMMUTABLE:
+        return _Copying(lambda pickler, value: pickler._immutable(value, creator))
+    if creator is not object:
+        return _Copying(None, is_foreign)
+    if not values.is_dataclass(kind):
+        return _Copying(None, is_foreign, "dict" if _layout_of(kind)[0] == "dict" else "")
+    described = states.described_fields(kind)
+    reducer = (lambda pickler, value: pickler._dataclass(value, described)) if described or not _is_ordinary(kind) else None
+    return _Copying(reducer) if described else _Copying(reducer, False, *_layout_of(kind))
+
+
+class _Empty:
+    """An object of this size has no slots and no state in C."""
+
+
+def _layout_of(kind: type) -> tuple[str, tuple[str, ...]]:
+    members = [pair for base in kind.__mro__[:-1] for pair in vars(base).items()]
+    names = [name for name, _ in members]
+    if {"__new__", "__getattr__", "__getattribute__"}.intersection(names) or states.cached_names(kind):
+        return "", ()
+    slots = tuple(name for name, member in members if type(member) is MemberDescriptorType)
+    if kind.__dictoffset__:
+        return "dict" if kind.__basicsize__ == _Empty.__basicsize__ and not slots and set(names).isdisjoint(_HOOKS) else "", ()
+    return "slots" if slots and all(names.count(name) == 1 for name in slots) else "", slots
+
+
 class _Trials:
     """Tests which cached properties in a message can be pickled. Each trial skips the objects that earlier ones have pickled."""
 
@@ -399,7 +462,7 @@ class _Trials:
         # Both dicts are keyed by id and keep their objects alive. Objects that are already in the message need no trial.
         self.passed: dict[int, object] = pickler.memo.copy()  # type: ignore[assignment]
         self._failed: dict[int, object] = {}
-        self.reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
+        self.reducers: dict[type, _Reducer] = {}
         self.cached = pickler._cached
 
     def passes(self, owner: object, value: object) -> bool:
@@ -440,7 +503,7 @@ def _package_of(kind: type) -> str:
     return str(kind.__module__).partition(".")[0]  # Classes created by sympy can have None as their module.
 
 
-def _is_permanent(kind: type) -> bool:
+def is_permanent(kind: type) -> bool:
     return kind.__module__ == "builtins" or classes.find_class(classes.exact_name_of(kind)) is kind
 
 

@@ -66,11 +66,13 @@ def check_buffers(verb: str, count: int, size: int) -> None:
 def are_plain(values: tuple[Any, ...]) -> bool:
     """Returns whether the values are few and simple enough to go straight into JSON, without an `Encoder`."""
     for value in values:
-        kind = type(value)
-        if kind is int or kind is float:
-            if not -EXACT_INTEGER <= value <= EXACT_INTEGER:
+        if (kind := type(value)) is str:
+            if len(value) > LONG_TEXT:
                 return False
-        elif not (len(value) <= LONG_TEXT if kind is str else value is None or kind is bool):
+        elif kind is int or kind is float:
+            if not abs(value) <= EXACT_INTEGER:  # This also catches NaN.
+                return False
+        elif value is not None and kind is not bool:
             return False
     return len(values) <= PLAIN_VALUES
 
