@@ -25,24 +25,26 @@ macro_rules! excuses {
 
 excuses! {
     WaitEnded: "failures.md", "`--wait` | a caller waits for a slot";
-    NothingFound: "failures.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
-    WorkerUnnoticed: "failures.md",
+    NothingFound: "reference/zhit-client.md",
+        "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
+    WorkerUnnoticed: "reference/zhit-client.md",
         "Without `--wait`, a client gives up on an empty pool after 5 s, and can miss a worker that starts during an \
          outage or a stall.";
-    BrokerSilent: "failures.md", "until no broker has confirmed its place for 15 s";
+    BrokerSilent: "reference/zhit-client.md", "until no broker has confirmed its place for 15 s";
     Deadline: "failures.md", "`--timeout` | a request may take, including its upload and download";
     SlowRequest: "failures.md", "TCP callers also have [fixed limits]";
     TtlPassed: "failures.md", "a Hit survives without heartbeats from its client or listener";
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
-    RecordsOverwritten: "failures.md",
+    RecordsOverwritten: "reference/zhit-client.md",
         "The broker of a busy host is replaced before the Hit's first request has started.";
-    OpenUnanswered: "failures.md",
+    OpenUnanswered: "reference/zhit-client.md",
         "The client's own broker has the request, but offers neither a slot nor a place in the queue for a TTL.";
-    WithdrawalUnconfirmed: "failures.md",
+    WithdrawalUnconfirmed: "reference/zhit-client.md",
         "`--wait` ends while the broker or worker is silent, and the silence lasts another 6 s.";
-    WorkerUnaccounted: "failures.md", "The Hit's worker is suspended, and the client gets no news of it for a TTL";
-    MoveMissed: "failures.md",
+    WorkerUnaccounted: "reference/zhit-client.md",
+        "The Hit's worker is suspended, and the client gets no news of it for a TTL";
+    MoveMissed: "reference/zhit-client.md",
         "A worker dies just as it accepts the Hit, or after a TTL of suspension, and a second fault follows.";
     ListenerDied: "guarantees.md", "Connections already passed to a slot survive, but cannot move to another.";
 }
