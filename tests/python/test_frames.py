@@ -14,6 +14,7 @@ import textwrap
 import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 import zhit
@@ -291,6 +292,29 @@ def test_a_call_that_waits_copies_only_what_can_change(family):
         assert peak < 2.1 * LARGE, peak
 
     asyncio.run(page())
+
+
+def test_a_socket_stays_registered_only_between_calls_that_follow_at_once(family):
+    def play(stream, send):
+        while stream.peek(1):
+            read_request(stream)
+            send(REPLY)
+
+    async def page(address):
+        loop = asyncio.get_running_loop()
+        with mock.patch.object(loop, "add_reader", wraps=loop.add_reader) as add_reader:
+            async with AsyncHitLink(address) as link:
+                descriptor = link.socket.fileno()
+                for _ in range(20):
+                    await link.exchange(b"call")
+                assert add_reader.call_count < 10  # The registration ends once a second.
+                await asyncio.sleep(0)
+                assert not loop.remove_reader(descriptor)
+                await link.exchange(b"call")
+            assert not loop.remove_reader(descriptor)
+
+    with listener(family, play) as address:
+        asyncio.run(page(address))
 
 
 def upload(address, request):

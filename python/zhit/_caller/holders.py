@@ -21,17 +21,18 @@ class Holders:
     """The count only explains an error. Failing early would be wrong, because another thread may close a block, or `idle` may end it."""
 
     def __init__(self) -> None:
-        self._blocks: weakref.WeakKeyDictionary[Block, tuple[int, int, int | None]] = weakref.WeakKeyDictionary()
+        self._blocks: dict[
+            weakref.ref[Block], tuple[int, int, int | None]
+        ] = {}  # Unlike in a WeakKeyDictionary, no Python code removes one.
 
     def on_open(self, block: Block) -> None:
-        self._blocks[block] = (os.getpid(), threading.get_ident(), _task() if block.is_async else None)
+        self._blocks[weakref.ref(block, self._blocks.pop)] = (os.getpid(), threading.get_ident(), _task() if block.is_async else None)
 
     def count_own(self, is_async: bool) -> int:
         """Returns how many slots this thread holds. An asynchronous caller doesn't count other tasks, which keep running while it waits."""
         count = 0
-        for reference in self._blocks.keyrefs():  # A snapshot, because other threads may be opening blocks.
+        for reference, (pid, thread, task) in self._blocks.copy().items():  # Other threads may be opening blocks.
             if (block := reference()) and block.holds_slot():
-                pid, thread, task = self._blocks[block]
                 count += (pid, thread) == (os.getpid(), threading.get_ident()) and (not is_async or task in (None, _task()))
         return count
 
