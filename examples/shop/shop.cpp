@@ -11,7 +11,9 @@ struct Line {
 double price(const std::string &item) {
     static const std::map<std::string, double> prices{{"tea", 2.5}, {"jam", 3.25}};
     const auto found = prices.find(item);
-    if (found == prices.end()) throw zhit::error("UnknownItem", "we don't sell " + item);
+    if (found == prices.end()) {
+        throw zhit::error("UnknownItem", "we don't sell " + item);
+    }
     return found->second;
 }
 
@@ -26,11 +28,15 @@ public:
     }
 
     void load(std::istream &list) {
-        for (Line line; list >> line.count >> line.item;) add(line.item, line.count);
+        for (Line line; list >> line.count >> line.item;) {
+            add(line.item, line.count);
+        }
     }
 
     void invoice(std::ostream &out) const {
-        for (const Line &line : contents) out << line.count << " x " << line.item << '\n';
+        for (const Line &line : contents) {
+            out << line.count << " x " << line.item << '\n';
+        }
     }
 
     std::vector<Line> lines() const { return contents; }
