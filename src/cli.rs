@@ -281,8 +281,8 @@ enum CommandArgs {
     Serve(Box<serve::ServeArgs>),
     /// Create a socket that opens a Hit for each connection
     ///
-    /// Workers serve the Hits, on this host or on others. libraries/README.md lists clients for Python, PHP, Node, Java,
-    /// .NET and C.
+    /// Workers serve the Hits, on this host or on others. libraries/README.md lists clients for Python, PHP, Node,
+    /// Java, .NET and C.
     ///
     /// Outside a terminal, SIGHUP replaces the listener with a new process without downtime. If CMD is given, it
     /// receives the signal instead.
