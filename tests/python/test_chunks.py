@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import collections
+import copyreg
+import dataclasses
 import gc
 import io
 import pickle
 import sys
+import threading
 import tracemalloc
 import weakref
 from pathlib import Path
@@ -15,7 +18,7 @@ from typing import Any
 import pytest
 import zhit
 from support import ROOT, Site, equal
-from zhit._wire import pickles, values
+from zhit._wire import pickles, rows, values
 
 pytestmark = pytest.mark.modes("program", "python39", "python314")
 
@@ -110,11 +113,37 @@ def test_old_callers_sandboxes_and_json_get_the_same_bytes(shared_site: Site, re
 Pair = collections.namedtuple("Pair", "left right")
 created: list[weakref.ref[type]] = []
 written: list[int] = []
+growing: list[int] = []
+
+
+@dataclasses.dataclass(frozen=True)
+class Frozen:
+    left: Any
+    right: Any
+
+
+@dataclasses.dataclass
+class Slotted:
+    __slots__ = ("left", "right")
+    left: Any
+    right: Any
+
+
+class Plain:
+    def __init__(self, left: Any, right: Any) -> None:
+        self.left, self.right = left, right
 
 
 class Jobs:
     def pair(self, number: int) -> Pair:
         return Pair(number, [number])
+
+    def row(self, kind: str, number: int) -> Any:
+        growing.append(number)
+        value = globals()[kind](growing, threading.Lock() if number == 4 else growing)
+        if number == 2 and kind == "Plain":
+            value.extra = 1
+        return value
 
     def repeat(self, part: Any, count: int) -> Any:
         return part * count
@@ -142,7 +171,7 @@ def in_one_chunk(method: str, *columns: Any) -> list[Any]:
     return list(zhit.Pool(Jobs, in_process=True).map(method, *columns, chunksize=100, return_exceptions=True))
 
 
-def test_a_chunk_inspects_each_class_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_class_is_inspected_again_only_after_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
     def record(kind: type) -> set[str]:
         inspected.append(kind)
         return original(kind)
@@ -150,8 +179,41 @@ def test_a_chunk_inspects_each_class_once(monkeypatch: pytest.MonkeyPatch) -> No
     inspected: list[type] = []
     original = pickles._packages_of_hooks
     monkeypatch.setattr(pickles, "_packages_of_hooks", record)
-    equal(in_one_chunk("pair", range(50)), [Pair(number, [number]) for number in range(50)])
+    pickles._copyings.clear()
+    for _ in range(2):
+        equal(in_one_chunk("pair", range(50)), [Pair(number, [number]) for number in range(50)])
     equal(inspected.count(Pair), 1)
+    with monkeypatch.context() as patch:
+        patch.setitem(copyreg.dispatch_table, Pair, lambda _: (str, ("registered",)))
+        equal(in_one_chunk("pair", range(2)), ["registered"] * 2)
+    equal(in_one_chunk("pair", range(2)), [Pair(0, [0]), Pair(1, [1])])
+    monkeypatch.setattr(Pair, "__del__", lambda _: None, raising=False)
+    assert all("it has __del__" in str(error) for error in in_one_chunk("pair", range(2)))
+
+
+@pytest.mark.parametrize("kind", [Pair, Frozen, Slotted, Plain])
+def test_each_row_is_a_snapshot_and_fails_alone(monkeypatch: pytest.MonkeyPatch, kind: type) -> None:
+    def count(*arguments: Any) -> list[Any]:
+        counts.append(len(arguments[-1]))
+        return original(*arguments)
+
+    counts: list[int] = []
+    original = rows._build
+    monkeypatch.setattr(rows, "_build", count)
+    growing.clear()
+    results = in_one_chunk("row", [kind.__name__] * 6, range(6))
+    assert "cannot send a value of the type _thread.lock" in str(results.pop(4))
+    equal([(type(each), each.left) for each in results], [(kind, list(range(size))) for size in (1, 2, 3, 4, 6)])
+    assert all(each.left is each.right for each in results)
+    equal([hasattr(each, "extra") for each in results], [False, False, kind is Plain, False, False])
+    equal(counts, [3 if kind is Plain else 4])
+
+
+def test_rows_that_do_not_fit_the_callers_class_fail_one_by_one() -> None:
+    parts = [pickle.dumps([1]), "other", pickle.dumps([2])]
+    errors = dict(rows.unpack([(pickle.dumps(Slotted), "slots", ("gone",), [0, 2])], parts, pickle.loads, lambda error: error))
+    equal((parts, list(errors)), ([None, "other", None], [0, 2]))
+    assert str(errors[2]).startswith("cannot receive a value: AttributeError")
 
 
 def test_a_length_that_ends_like_a_pickle_still_announces_a_large_value() -> None:

@@ -2,28 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from time import monotonic
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from zhit._wire import pickles, rows
 from zhit._wire.messages import Packed, joined
-from zhit.client import Lost
-
-CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
 Outcome = Any  # A scalar, a list with the parts of a whole reply, or a tuple: a pickle, and the list that gets its position.
-
-
-def paced(items: Iterable[Any], is_cancelled: Callable[[], bool]) -> Iterator[Any]:
-    """Yields the items for as long as the caller waits for their results."""
-    check_at = monotonic() + CHECK_SECONDS
-    for item in items:
-        yield item
-        if monotonic() > check_at:
-            check_at = monotonic() + CHECK_SECONDS
-            if is_cancelled():
-                raise Lost("cannot finish the chunk: its caller has stopped waiting")
 
 
 class Results:
@@ -32,7 +17,8 @@ class Results:
         self.encoded: list[int] = []  # The positions of the values that are a whole reply, or a bare pickle that names classes.
         self.builtin: list[int] = []  # The positions of the other bare pickles.
         self.pickler = pickles.ChunkPickler() if pickles.BARE in accepted else None
-        self.rows = rows.Packer(self.pickler if rows.ROWS in accepted else None, self.builtin)
+        self._rows = rows.Packer(self.pickler if rows.ROWS in accepted else None, self.builtin if self.pickler else None)
+        self.pack_row = self._rows.pack
 
     def add(self, outcome: Outcome) -> None:
         if type(outcome) is tuple:
@@ -46,7 +32,7 @@ class Results:
     def pack(self, encode: Callable[[object], Packed], error_reply: Callable[[Exception], Packed]) -> Packed:
         if not self.pickler:
             return encode([self.values, self.encoded])
-        groups = self.rows.groups
+        groups = self._rows.groups
         whole = [self.values, self.encoded, self.builtin, *([groups] if groups else ())]
         try:
             return encode(whole)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from time import monotonic
 from typing import Any
 
-from zhit import _warning
+from zhit import _warning, server
 from zhit._serve import chunks, directory, functions, together
 from zhit._serve.ending import Sigint
 from zhit._serve.handles import refuse_async
@@ -16,6 +17,8 @@ from zhit._wire.messages import Packed, marked
 from zhit._wire.values import SCALARS
 from zhit.client import Lost
 from zhit.server import _contexts, _exit_if_child, thread
+
+CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
 
 class JobRunner(Replier):
@@ -73,7 +76,7 @@ class JobRunner(Replier):
             if not is_bare:
                 self._remember_if_bare(request)
             if type(value) not in SCALARS:  # Encode it now, before `close` or a later item of the chunk can mutate it.
-                outcome = self._snapshot(value, results)
+                outcome = (results and results.pack_row(value, self._handles.refuse)) or self._snapshot(value, results)
         except BaseException as error:
             _exit_if_child(error)
             if not is_bare:
@@ -87,8 +90,6 @@ class JobRunner(Replier):
         if not (results and results.pickler):
             return _as_list(self._encode(value, "job", {}))
         refuse = None if self._cls is functions.Executor else self._handles.refuse
-        if row := results.rows.pack(value, refuse):
-            return row
         refuse_async(value)
         try:
             outcome = results.pickler.pack(value, refuse)
@@ -130,43 +131,55 @@ class JobRunner(Replier):
         else:
             self._name_early(name)
         results = chunks.Results(request.get("accept", ()) if self._form == PICKLE else ())
-        paced = chunks.paced(items, thread.connection.is_cancelled) if self._is_server and thread.connection else items
         self._begun = "each"
         try:
             if has_functions:
-                self._run_functions(paced, results)
+                self._run_functions(items, results)
             else:
-                self._run_methods(request, paced, results)
+                self._run_methods(request, items, results)
             reply = results.pack(lambda value: self._encode(value, "scalars", {}), self._error_reply)
         except Exception as error:  # noqa: BLE001 - sent to the caller
             reply = self._error_reply(error)
         self._is_closed = True
         return marked(reply, b"ran")
 
-    def _run_functions(self, items: Iterable[Any], results: chunks.Results) -> None:
-        values = results.values
+    def _run_functions(self, items: list[Any], results: chunks.Results) -> None:
+        """For small items, each bytecode in this loop is about a percent of a `map`'s time."""
+        values, pack_row, pending, process = results.values, results.pack_row, _warning.pending, server._process
+        check_at = monotonic() + CHECK_SECONDS
         for function, args in items:
             try:
                 value = function(*args)
-                if _warning.pending:
+                if pending or server._process != process:
                     _warning.raise_pending()
-                _exit_if_child()
+                    _exit_if_child()
                 if type(value) in SCALARS:
                     values.append(value)
-                    continue
-                value = self._snapshot(value, results)
+                else:
+                    results.add(pack_row(value, None) or self._snapshot(value, results))
+                    value = None  # Frees the result before the next item runs.
             except BaseException as error:  # noqa: BLE001 - sent to the caller
-                value = self._failed(error)
-            results.add(value)
-            value = None  # Frees the result before the next item runs.
+                value = None
+                results.add(self._failed(error))
+            if monotonic() > check_at:
+                check_at = self._check_caller()
 
-    def _run_methods(self, request: Request, items: Iterable[Any], results: chunks.Results) -> None:
+    def _check_caller(self) -> float:
+        """Ends the chunk if its caller no longer waits for it. Returns the time of the next check."""
+        if self._is_server and thread.connection and thread.connection.is_cancelled():
+            raise Lost("cannot finish the chunk: its caller has stopped waiting")
+        return monotonic() + CHECK_SECONDS
+
+    def _run_methods(self, request: Request, items: list[Any], results: chunks.Results) -> None:
+        check_at = monotonic() + CHECK_SECONDS
         for args in items:
             results.add(self._run_method(request, args, {}, results))
             if self._handles.instance is not None:
                 self._drop_instance()
             if self._is_server:
                 directory.restore()
+            if monotonic() > check_at:
+                check_at = self._check_caller()
 
 
 def _as_list(reply: Packed) -> list[Any]:

@@ -47,13 +47,12 @@ class Replier(Owner):
             reply["value"] = value
             return pack(reply)
         convert = with_members if self._names_flags else None if self._tables_from is None else self._tabulate
-        if source == "scalars":
-            return pack_result(reply, value, refuse_async, self._form, JOB_HAS_RUN, convert)
-        if source == "job" and self._cls is functions.Executor:
-            if self._plain_head and self._has_plain_results and (short := plain.pack(plain.RESULT, value)):
+        if self._plain_head and self._has_plain_results and source in ("job", "scalars"):
+            if short := plain.pack(plain.RESULT, value):
                 return short
             self._has_plain_results = False
-            return pack_result(reply, value, None, self._form, JOB_HAS_RUN, convert)
+        if source == "scalars" or (source == "job" and self._cls is functions.Executor):
+            return pack_result(reply, value, refuse_async if source == "scalars" else None, self._form, JOB_HAS_RUN, convert)
         if source == "job":
             return self._safe_from_close(pack_result(reply, value, self._handles.refuse, self._form, METHOD_HAS_RUN, convert))
         before = self._handles.last

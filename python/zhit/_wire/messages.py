@@ -237,9 +237,10 @@ class Reader:
 
 
 def _sizes(message: Fields) -> list[int]:
-    sizes = message.get("buffers", [])
-    if type(sizes) is not list or (sizes and ({*map(type, sizes)} != {int} or min(sizes) < 0)):
-        raise ValueError("cannot read the message: buffers must be an array of sizes")
+    sizes: list[int] = message.get("buffers", [])
+    for size in sizes if type(sizes) is list else (None,):
+        if type(size) is not int or size < 0:
+            raise ValueError("cannot read the message: buffers must be an array of sizes")
     check_buffers("read", len(sizes), sum(sizes))
     return sizes
 

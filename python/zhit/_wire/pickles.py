@@ -112,18 +112,17 @@ def _dump_with(pickler: _Pickler, value: object) -> None:
 class ChunkPickler:
     """Pickles each result of a chunk separately, but reuses one `_Pickler`, which then inspects each class only once."""
 
-    def __init__(self) -> None:
-        self._restart()
+    _pickler: _Pickler | None = None  # Most chunks never need one.
 
-    def _restart(self) -> None:
-        self._stream = _Stream(Encoder())
-        self._pickler = _Pickler(self._stream)
-        self._pickler.sends_keys = self._pickler.has_short_tuples = True
+    def _start(self) -> _Pickler:
+        pickler = self._pickler = _Pickler(_Stream(Encoder()))
+        pickler.sends_keys = pickler.has_short_tuples = True
+        return pickler
 
     def layout_of(self, kind: type) -> tuple[str, tuple[str, ...]]:
         """Returns where an object's whole state is, and the names of its slots. The layout is empty if copying takes more than that."""
-        copying = _copying_of(kind)
-        return (copying.layout, copying.slots) if copying.layout and self._pickler._choose(kind) is copying.reducer else ("", ())
+        copying, pickler = _copying_of(kind), self._pickler or self._start()
+        return (copying.layout, copying.slots) if copying.layout and pickler._choose(kind) is copying.reducer else ("", ())
 
     def pack_class(self, kind: type) -> bytes | None:
         try:
@@ -134,12 +133,13 @@ class ChunkPickler:
 
     def pack(self, value: object, refer: Refer | None) -> BarePickle | Packed:
         """Returns a whole reply if the value has out-of-band parts. Those are not copied yet."""
-        stream, pickler = self._stream, self._pickler
+        pickler = self._pickler or self._start()
+        stream = pickler._stream
         pickler.refer, pickler.has_handles = refer, refer is not None
         try:
             _dump_with(pickler, value)
             if stream.encoder.buffers:
-                self._restart()
+                self._pickler = None
                 return pack({"value": {"$": "pickle", "v": stream.finish()}}, stream.encoder.buffers)
             pickler.memo = {}  # `clear_memo` would keep a table that one large value has grown, and wipe all of it every time.
             is_builtin = pickler.last is None
@@ -147,7 +147,7 @@ class ChunkPickler:
                 pickler.reset()
             return stream.take(), is_builtin
         except BaseException:
-            self._restart()
+            self._pickler = None
             raise
 
 
@@ -195,7 +195,8 @@ class _Stream:
         return data
 
     def finish(self) -> list[Any]:
-        self._parts[0] = self.encoder.add_buffer("bytes", self.take())
+        self._parts[0] = self.encoder.add_buffer("bytes", b"".join(self._chunks))
+        self._chunks.clear()
         return self._parts
 
 
@@ -219,37 +220,22 @@ class _Outside(NamedTuple):
 class _Pickler(pickle.Pickler):
     """Overrides pickle wherever it would change a value or run its constructor again."""
 
-    __slots__ = (
-        "_cached",
-        "_has_new_class",
-        "_is_plain",
-        "_order_sensitive",
-        "_reducers",
-        "_stream",
-        "_trials",
-        "has_handles",
-        "has_short_tuples",
-        "last",
-        "refer",
-        "sender",
-        "sends_keys",
-    )
+    # Most messages contain only built-in values, and never change these defaults.
+    _trials: _Trials | None = None
+    _has_new_class = False
+    _is_plain = True  # True until we see an object of a class in `_order_sensitive`.
+    has_short_tuples = False  # Whether to use `_tuple`. Only bare pickles do, so that other replies still match their recordings.
+    sends_keys = False  # Whether a Manager's proxy is sent with that Manager's authkey.
+    sender: Sender | None = None  # Only set in the caller.
+    has_handles = True  # Whether error messages may suggest `handles`.
+    last: type | None = None  # The most recent type seen, which is the likely cause of an error.
 
     def __init__(self, stream: _Stream) -> None:
         super().__init__(stream, PROTOCOL)
-        self._stream = stream
-        self._trials: _Trials | None = None
+        self._stream, self.refer = stream, stream.encoder.refer
         self._cached: dict[type, list[str]] = {}  # The cached properties of each class.
         self._reducers: dict[type, _Reducer] = {}
-        self._has_new_class = False
         self._order_sensitive: set[type] = set()  # The classes that may depend on the memory order of their arrays.
-        self._is_plain = True  # True until we see an object of such a class.
-        self.refer = stream.encoder.refer
-        self.has_short_tuples = False  # Whether to use `_tuple`. Only bare pickles do, so that other replies still match their recordings.
-        self.sends_keys = False  # Whether a Manager's proxy is sent with that Manager's authkey.
-        self.sender: Sender | None = None  # Only set in the caller.
-        self.has_handles = True  # Whether error messages may suggest `handles`.
-        self.last: type | None = None  # The most recent type seen, which is the likely cause of an error.
 
     def reset(self) -> None:
         """Prepares for the next value. The choices for each class stay, unless they could keep a temporary class alive."""

@@ -4,12 +4,16 @@ Only built-in values qualify, so C code alone writes and reads a row. No code of
 
 from __future__ import annotations
 
+import collections
+import contextlib
+import functools
 import pickle
 import sys
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 from typing import Any, NoReturn, Optional
 
-from zhit._wire.pickles import LARGE_BYTES, PROTOCOL, ChunkPickler, is_permanent
+from zhit._wire.pickles import PROTOCOL, ChunkPickler, is_permanent
 from zhit._wire.values import Refer
 
 ROWS = "rows"  # In `accept`.
@@ -23,42 +27,44 @@ _Plan = Optional[tuple[str, tuple[str, ...], list[int]]]  # A group without its 
 
 
 class Packer:
-    """Packs one chunk's rows. Without a `pickler`, it packs only built-in containers, which are bare pickles listed in `builtin`."""
+    """Packs one chunk's rows. It needs `pickler` for objects, and `builtin` for containers, whose rows are ordinary bare pickles."""
 
-    def __init__(self, pickler: ChunkPickler | None, builtin: list[int]) -> None:
+    def __init__(self, pickler: ChunkPickler | None, builtin: list[int] | None) -> None:
         self.groups: list[Group] = []
         self._classes = pickler
-        self._plans: dict[type, _Plan] = dict.fromkeys(_CONTAINERS, ("", (), builtin))
-        self._file = _SmallFile()
-        self._pickler = _BuiltinPickler(self._file, PROTOCOL)
+        self._plans: dict[type, _Plan] = dict.fromkeys(_CONTAINERS, None if builtin is None else ("", (), builtin))
+        self._written: collections.deque[bytes] = collections.deque(maxlen=1)  # `insert` stops a value that needs a second frame.
+        self._pickler = _BuiltinPickler(SimpleNamespace(write=functools.partial(self._written.insert, 0)), PROTOCOL)
 
     def pack(self, value: Any, refer: Refer | None) -> tuple[bytes, list[int]] | None:
         """Returns the row, and the list that must get its position. After one failure, it no longer tries results of that class."""
-        kind, file = type(value), self._file
-        if not (plan := self._plans[kind] if kind in self._plans else self._plan_for(value)):
-            return None
-        layout, names, positions = plan
+        kind = type(value)
         try:
-            if refer and layout:
-                refer(value)
-            if layout == "dict":
-                if tuple(attributes := value.__dict__) != names:
+            if not (plan := self._plans.get(kind) or self._plan_for(value)):
+                return None
+            layout, names, positions = plan
+            if layout:
+                if refer:
+                    refer(value)
+                if layout != "dict":
+                    value = [*(tuple.__iter__(value) if layout == "tuple" else map(value.__getattribute__, names))]
+                elif (*value.__dict__,) == names:
+                    value = [*value.__dict__.values()]
+                else:
                     return None
-                value = tuple(attributes.values())
-            elif layout:
-                value = tuple(tuple.__iter__(value) if layout == "tuple" else map(value.__getattribute__, names))
             self._pickler.dump(value)
-            return file.data, positions
         except Exception:  # noqa: BLE001 - `ChunkPickler` packs the value, or explains why it cannot
             self._plans[kind] = None
+            self._written.clear()
             return None
         finally:
-            file.data, self._pickler.memo = b"", {}
+            self._pickler.memo = {}
+        return self._written.pop(), positions
 
     def _plan_for(self, value: object) -> _Plan:
         """Remembers no temporary class, which must be freed with its result."""
         kind = type(value)
-        if not (self._classes and is_permanent(kind)):
+        if kind in self._plans or not (self._classes and is_permanent(kind)):
             return None
         self._plans[kind] = None
         layout, names = self._classes.layout_of(kind)
@@ -72,60 +78,42 @@ class Packer:
 
 def unpack(groups: list[Group], values: list[Any], load: _Load, unreceived: _Explain) -> Iterator[tuple[int, Exception]]:
     """Replaces the rows in `values` with their objects, and yields each error with its position. `load` unpickles with checks."""
-    for group in groups:
-        yield from _unpack_group(group, values, load, unreceived)
+    for data, layout, names, positions in groups:
+        objects = []
+        with contextlib.suppress(Exception):  # Each row then gets another try, so that it fails alone.
+            objects = _build(load(data), layout, names, [*map(pickle.loads, map(values.__getitem__, positions))])
+        for position in positions[len(objects) :]:
+            try:
+                objects += _build_or_explain(load(data), layout, names, load(values[position]), unreceived)
+            except Exception as error:  # noqa: BLE001 - stored as the item's error
+                objects.append(None)
+                yield position, error
+        for position, value in zip(positions, objects):
+            values[position] = value
 
 
-def _unpack_group(group: Group, values: list[Any], load: _Load, unreceived: _Explain) -> Iterator[tuple[int, Exception]]:
-    data, layout, names, positions = group
-    kind: Any = None
-    names = tuple(map(sys.intern, names))
-    for position in positions:
-        try:
-            if kind is None:
-                kind = load(data)
-                set_state = getattr(kind, "__setstate__", None)  # This side's release of the class may convert an older state.
-            row = _row_in(values[position]) or load(values[position])
-        except Exception as error:  # noqa: BLE001 - stored as the item's error
-            values[position] = None
-            yield position, error
-            continue
-        try:
-            if layout == "tuple":
-                value = tuple.__new__(kind, row)
-            elif layout == "slots":
-                value = object.__new__(kind)
-                for name, item in zip(names, row):
-                    object.__setattr__(value, name, item)
-            elif set_state:
-                set_state(value := kind.__new__(kind), dict(zip(names, row)))
-            else:
-                (value := kind.__new__(kind)).__dict__.update(zip(names, row))
-        except Exception as error:  # noqa: BLE001 - this side's class differs from the server's
-            value = None
-            yield position, unreceived(TypeError(f"cannot receive a value: {type(error).__name__}: {error}"))
-        values[position] = value
-
-
-def _row_in(data: bytes) -> Any:
+def _build_or_explain(kind: Any, layout: str, names: tuple[str, ...], row: list[Any], unreceived: _Explain) -> list[Any]:
     try:
-        return pickle.loads(data)
-    except Exception:  # noqa: BLE001 - for example, out of memory
-        return None
+        return _build(kind, layout, names, [row])
+    except Exception as error:  # noqa: BLE001 - this side's class differs from the server's
+        raise unreceived(TypeError(f"cannot receive a value: {type(error).__name__}: {error}")) from None
 
 
-class _SmallFile:
-    """Stops the pickler as soon as a value needs more than one frame."""
-
-    __slots__ = ("data",)
-
-    def __init__(self) -> None:
-        self.data = b""
-
-    def write(self, data: bytes) -> None:
-        if self.data or len(data) >= LARGE_BYTES:
-            raise pickle.PicklingError
-        self.data = data
+def _build(kind: Any, layout: str, names: tuple[str, ...], rows: list[list[Any]]) -> list[Any]:
+    kinds, names = [kind] * len(rows), tuple(map(sys.intern, names))
+    if layout == "tuple":
+        return [*map(tuple.__new__, kinds, rows)]
+    objects = [*map(object.__new__ if layout == "slots" else kind.__new__, kinds)]
+    if layout == "slots":
+        for name, column in zip(names, zip(*rows)):
+            collections.deque(map(object.__setattr__, objects, [name] * len(rows), column), 0)
+    elif hasattr(kind, "__setstate__"):  # This side's release of the class may convert an older state.
+        for value, row in zip(objects, rows):
+            value.__setstate__(dict(zip(names, row)))
+    else:
+        for value, row in zip(objects, rows):
+            value.__dict__.update(zip(names, row))
+    return objects
 
 
 class _BuiltinPickler(pickle.Pickler):
