@@ -1,12 +1,16 @@
-"""A server frees reference cycles on the thread of their Hit, and recommends `preload` or `gc.freeze()` if that takes most of its time."""
+"""A server frees reference cycles on the thread of their Hit, and freezes its heap while that would take much of its time."""
 
+import contextlib
 import importlib
 import random
+import sys
 import sysconfig
 from collections import Counter
+from pathlib import Path
 
 import pytest
 import zhit
+import zhit.server
 from support import ROOT, equal, eventually
 
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
@@ -14,9 +18,9 @@ everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 BOOKS = """
 import gc, threading, time, zhit.server
 
-LOADED, alive, cache, deaths = [], set(), {}, {}
+LOADED, alive, cache, deaths, died_at = [], set(), {}, {}, {}
 WORDS = ['word'] * 2000
-hit = 0
+hit, on_teardown = 0, bool
 
 class Thing:
     def __init__(self, name, *parts):
@@ -25,10 +29,21 @@ class Thing:
     def __del__(self):
         alive.discard(self.name)
         deaths[self.name] = hit, self.thread == threading.get_ident()
+        died_at[self.name] = time.monotonic()
 
 class Cycle(Thing):
     def __init__(self, name, *parts):
         super().__init__(name, self, *parts)
+
+class Handle:
+    __slots__ = ["parts"]
+    def __init__(self, name):
+        self.parts = [self, Thing(name)]
+
+def ring(name, *parts):
+    links = [None, Thing(name), *parts]
+    links[0] = links
+    return links
 
 def is_frozen():
     return not any(each is LOADED for each in gc.get_objects())
@@ -39,9 +54,13 @@ def spend(seconds):
         pass
 
 class Book:
+    handles = [Handle]
     @classmethod
     def setup(cls, source):
         exec(source, globals())
+    @classmethod
+    def teardown(cls):
+        on_teardown()
     @classmethod
     def ask(cls, source):
         return eval(source)
@@ -60,8 +79,6 @@ MANY_ROWS = "self.rows = [[] for _ in range(2000)]"
 PICTURE = "self.rows.append(Cycle('picture', bytearray(b'x') * 40_000_000))"
 GROWTH = "cache[len(cache)] = [[] for _ in range(3000)]"
 RARE_COLLECTIONS = "gc.set_threshold(100_000)"
-ADVICE = "call gc.freeze() at the end of setup"
-FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
 SLOW_SEARCH = """
 searches, graph = [], zhit.server._graph
 zhit.server._graph = lambda *arguments: searches.append(spend(0.2)) or graph(*arguments)
@@ -71,7 +88,6 @@ import sys
 counts, count = [], sys.getallocatedblocks
 sys.getallocatedblocks = lambda: counts.append(spend(2 * zhit.server._costs.collection_seconds + 0.01)) or count()
 """
-LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
 
 
 @pytest.fixture
@@ -215,7 +231,7 @@ LOADED.extend([LOADED] for _ in range(2000))
 needless = []
 def counting(states):
     found = collect_all(states)
-    needless.append(found == 0)
+    needless.append(found == 0 and not zhit.server._frost.is_frozen)  # Only full collections count.
     return found
 """
 
@@ -272,10 +288,10 @@ def test_one_slow_search_does_not_cause_collections_forever(books):
 
 
 @everywhere
-def test_a_server_leaves_the_collector_as_it_is(books):
+def test_a_resting_server_leaves_the_collector_as_it_is(books):
     with books() as pool:
-        run(pool, CYCLE, CYCLE)
-        equal(get(pool, "alive, is_frozen(), gc.callbacks, gc.isenabled()"), (set(), False, [], True))
+        run(pool, *[CYCLE] * 6)
+        eventually("a thaw", lambda: ask(pool, "alive, is_frozen(), len(gc.callbacks), gc.isenabled()") == (set(), False, 0, True))
 
 
 @everywhere
@@ -285,30 +301,183 @@ def test_freezing_in_setup_keeps_only_the_cycles_of_that_moment(books):
         equal(get(pool, "alive, is_frozen()"), ({"early"}, True))
 
 
-@pytest.mark.modes("program", "children", "python314")
-def test_costly_collections_are_logged_once(books, capfd, monkeypatch):
-    monkeypatch.setenv("PYTHONWARNINGS", "error")
-    with books(FEW_COLLECTIONS, LARGE_HEAP) as pool:
-        run(pool, *[CYCLE] * 35)
-    log = capfd.readouterr().err
-    equal((log.count(ADVICE), log.count("pass preload=True")), (1, 1))
-
-
 def test_a_preloaded_heap_is_not_scanned(books):
     with books(preload=True) as pool:
-        assert get(pool, "is_frozen()")
+        run(pool, *[CYCLE] * 4, "gc.collect()")
+        equal(get(pool, "alive, is_frozen(), gc.callbacks"), (set(), True, []))
 
 
+# A frozen heap
+
+needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="such a server never freezes its heap")
+LONG_FREEZE = "zhit.server.FREEZE_SECONDS = 600"
+RING = "cache[0] = ring('ring')"
+
+
+def freeze(pool):
+    eventually("a frozen heap", lambda: run(pool, CYCLE, CYCLE) or get(pool, "is_frozen()"))
+
+
+def ask(pool, source):
+    """Evaluates `source` outside any Hit, on another thread."""
+    [result] = pool.ask_all("ask", source).results.values()
+    return result
+
+
+@everywhere
+@needs_the_gil
+@pytest.mark.parametrize("route", ["blocks", "later", "jobs"])
+def test_a_busy_server_frees_instances_without_scanning_its_heap(books, route):
+    source = f"cache[len(cache)] = is_frozen(), set(alive), zhit.server._frost._frozen_at; {CYCLE}"
+    with books(LONG_FREEZE) as pool:
+        freeze(pool)
+        for _ in range(10):
+            if route == "jobs":
+                pool.submit("run", source).result()
+            else:
+                with pool.later() if route == "later" else pool.open() as book:
+                    book.run(source)
+        seen = get(pool, "list(cache.values())")
+        equal(seen, [(True, set(), seen[0][2])] * 10)
+
+
+@everywhere
+@needs_the_gil
+def test_frozen_garbage_cannot_keep_an_instance_or_a_handle(books):
+    """The watch notices none of these rings, so only the check of the Hit's own objects can."""
+    sources = {
+        "instance": f"cache.pop('instance').append(self) or exec({CYCLE!r})",
+        "young handle": "cache.pop('young handle').append(handle := Handle('handle')) or handle",
+        "frozen handle": "cache.pop('frozen handle')",
+    }
+    setup = "cache.update({'instance': ring('a'), 'young handle': ring('b'), 'frozen handle': Handle('c')})"
+    with books(LONG_FREEZE, setup) as pool:
+        for (name, source), left in zip(sources.items(), [{"b", "c"}, {"c"}, set()]):
+            freeze(pool)
+            with pool.open() as book:
+                book.run("self.itself = self")
+                result = book.get(source)
+            equal((name, get(pool, "alive")), (name, left))
+            del result
+
+
+@everywhere
+@needs_the_gil
+def test_an_engine_from_setup_is_freed_before_the_next_hit(books):
+    setup = "cache.update(dropped=Cycle('dropped'), listened=Cycle('listened'), plain=Thing('plain'))"
+    listen = "(lambda engine: setattr(engine, 'listener', lambda: engine))(cache.pop({!r}))"
+    sources = {"dropped": "del cache['dropped']", "listened": listen.format("listened"), "plain": listen.format("plain")}
+    with books(LONG_FREEZE, setup) as pool:
+        for name, source in sources.items():
+            freeze(pool)
+            run(pool, CYCLE, CYCLE, f"{source}; {CYCLE}")
+            equal((name, name in get(pool, "alive")), (name, False))
+
+
+@pytest.mark.modes("program", "children")
+@needs_the_gil
+@pytest.mark.parametrize("traffic", ["none", "rare Hits", "an idle Hit", "calls in one Hit"])
+def test_frozen_garbage_is_freed_on_the_slots_thread_within_a_second(books, traffic):
+    """The server sleeps nearly all of that time, so counting CPU time would not do."""
+    with books(LONG_FREEZE, RING) as pool, contextlib.ExitStack() as stack:
+        freeze(pool)
+        run(pool, f"cache.clear(); {CYCLE}")
+        equal(get(pool, "alive"), {"ring"})
+        book = stack.enter_context(pool.open()) if traffic.endswith(" Hit") else None
+        source = f"zhit.server.FREEZE_SECONDS = {zhit.server.FREEZE_SECONDS}; cache['at'] = time.monotonic()"
+        book.run(source) if book else run(pool, source)
+
+        def is_freed():
+            if traffic == "rare Hits":
+                run(pool, f"time.sleep(0.2); {CYCLE}")
+            elif traffic == "calls in one Hit":
+                book.run("time.sleep(0.2)")
+            return ask(pool, "'ring' in deaths")
+
+        eventually("the ring's end", is_freed)
+        seconds, full_seconds, (_, is_on_own_thread) = ask(
+            pool, "died_at['ring'] - cache['at'], zhit.server._frost._full_seconds, deaths['ring']"
+        )
+        assert is_on_own_thread
+        assert seconds < max(1, 33 * full_seconds) + 1, "even a busy machine cannot explain this"
+
+
+@needs_the_gil
 @pytest.mark.parametrize(
-    ("setup", "source", "hits"),
+    ("heap", "link", "most"),
     [
-        pytest.param(LARGE_HEAP, CYCLE, 9, id="few Hits"),
-        pytest.param(LARGE_HEAP, "self.sheet = Thing('sheet')", 25, id="no cycle"),
-        pytest.param("", f"{CYCLE}; began = time.process_time(); gc.collect(); spend(3 * (time.process_time() - began))", 12, id="busy"),
-        pytest.param("zhit.server.ADVICE_SHARE = 0; gc.freeze()", CYCLE, 25, id="already frozen"),
+        pytest.param("gc.disable(); LOADED += [[] for _ in range(2_000_000)]; gc.enable()", "", 9, id="beside two million objects"),
+        pytest.param("", "cache and cache[hit - 1].append(entry)", 30, id="whose entries lead to the next"),
     ],
 )
-def test_there_is_no_advice_if_freezing_would_gain_little(books, capfd, setup, source, hits):
-    with books(FEW_COLLECTIONS, setup) as pool:
-        run(pool, *[source] * hits)
-    assert ADVICE not in capfd.readouterr().err
+def test_a_cache_that_evicts_large_cycles_stays_bounded(books, heap, link, most):
+    """It holds four entries of 1 MB."""
+    source = f"global hit; hit += 1; entry = ring(hit, bytearray(b'x') * 1_000_000); {link or 'pass'}; cache[hit] = entry"
+    source += f"; cache.pop(hit - 4, None); sizes.append(len(alive)); {CYCLE}"
+    with books(LONG_FREEZE, "sizes = []", heap) as pool:
+        run(pool, *[source] * 5)
+        freeze(pool)
+        run(pool, *[source] * 60)
+        assert get(pool, "max(sizes)") <= most
+
+
+@everywhere
+@needs_the_gil
+def test_the_programs_own_collection_frees_everything(books):
+    with books(LONG_FREEZE, "cache.update(a=ring('a'), b=ring('b'))", "from gc import collect as sweep") as pool:
+        freeze(pool)
+        equal(get(pool, "is_frozen(), cache.pop('a') and None, sweep() and alive"), (True, None, {"b"}))
+        freeze(pool)
+        equal(ask(pool, "is_frozen(), cache.pop('b') and None, gc.collect() and alive"), (True, None, set()))
+
+
+@everywhere
+@needs_the_gil
+def test_an_automatic_collection_does_not_thaw_the_heap(books):
+    with books(LONG_FREEZE, "gc.set_threshold(100, 1, 1)") as pool:
+        freeze(pool)
+        before = ask(pool, "gc.get_stats()[2]['collections']")
+        assert ask(pool, "[[] for _ in range(20_000)] and is_frozen()")
+        assert ask(pool, "gc.get_stats()[2]['collections']") > before or (3, 14) <= sys.version_info < (3, 14, 5)
+
+
+@everywhere
+@needs_the_gil
+def test_collections_do_not_swallow_the_exception_of_a_signal_handler(books):
+    """`interrupt_main` only marks the signal, and `map` then starts a collection without running any bytecode in between."""
+    steps = "_thread.interrupt_main, functools.partial(gc.collect, 0)"
+    source = f"try: list(map(operator.methodcaller('__call__'), [{steps}])); time.sleep(0)\nexcept KeyError: cache['caught'] = is_frozen()"
+    with books(LONG_FREEZE, "import _thread, functools, operator, signal") as pool:
+        freeze(pool)
+        run(pool, "signal.signal(signal.SIGINT, lambda *_: {}['signal'])", source)
+        equal(get(pool, "cache"), {"caught": True})
+
+
+@everywhere
+@needs_the_gil
+def test_a_server_leaves_what_the_program_freezes_later(books):
+    with books(LONG_FREEZE, RING) as pool:
+        freeze(pool)
+        run(pool, f"gc.freeze(); {CYCLE}", "cache.clear(); gc.collect()", *[CYCLE] * 4, "gc.collect()")
+        equal(get(pool, "'ring' in alive, is_frozen(), gc.callbacks"), (True, True, []))
+
+
+@everywhere
+@needs_the_gil
+def test_teardown_and_the_exit_see_frozen_objects(books, here):
+    setup = f"{RING}; cache[1] = ring('log', open('log', 'w')); cache[1][2].write('flushed'); LOADED.append(cache[1].pop())"
+    farewell = (
+        "class Farewell(Cycle):\n    def __del__(self, mkdir=__import__('os').mkdir): mkdir('farewell')\nLOADED.append(Farewell('end'))"
+    )
+    teardown = "on_teardown = lambda: open('teardown', 'w').write(str((is_frozen(), 'ring' in alive)))"
+    with books(LONG_FREEZE, setup, farewell, teardown) as pool:
+        freeze(pool)
+        run(pool, f"del cache[0]; {CYCLE}")
+    equal([Path(name).read_text() for name in ("teardown", "log")], ["(False, False)", "flushed"])
+    assert Path("farewell").exists()
+
+
+def test_a_server_with_several_slots_does_not_freeze(books):
+    with books(slots=2) as pool:
+        run(pool, *[CYCLE] * 8)
+        assert not get(pool, "is_frozen()")

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 
 from .constants import BACKLOG_BYTES, BACKLOG_SECONDS, FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD
+from .frost import _frost
 from .process import _exit_if_child
 from .requests import _parse_options
 from .state import _process, _sockets
@@ -63,6 +64,8 @@ class _Connection:
         if self._must_announce:  # The client sends nothing before it has this frame.
             self._must_announce = False
             self._send(HEAD.pack(b"G", 0))
+        if _frost.is_frozen and not self._has_request:
+            _frost.await_input(self.socket)
         try:
             return self._has_request or bool(self.socket.recv(1, socket.MSG_PEEK))
         except ConnectionError:
@@ -188,6 +191,8 @@ class _Connection:
         self._add(self._recv())
 
     def _recv(self, flags: int = 0) -> bytes:
+        if _frost.is_frozen:
+            _frost.await_input(self.socket)
         try:
             received = self.socket.recv(PIECE, flags)
         except OSError:

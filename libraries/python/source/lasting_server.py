@@ -11,7 +11,8 @@ from collections import deque
 
 from .connection import _Connection
 from .constants import SIGNAL_SECONDS
-from .cycles import _free
+from .cycles import _free, _large_states
+from .frost import _frost
 from .hit import _call_and_log, _contexts, _Hit, _with_resource
 from .logs import _log
 from .process import _exit_if_child
@@ -59,9 +60,12 @@ class _LastingServer(_Server):
         resources = self._set_up()  # The only reference to the result, so that `_free` can free it on this thread.
         if not resources:
             return
+        if _large_states.has_one_slot:
+            _frost.begin()
         try:
             self._serve_hits(resources[0], first)
         finally:
+            _frost.end()
             if self.library.teardown:
                 _call_and_log(_with_resource(self.library.teardown, resources[0]))
             _free(resources)
@@ -88,8 +92,11 @@ class _LastingServer(_Server):
             with contextlib.suppress(threading.BrokenBarrierError):
                 self._all_set_up.wait()
         while not self.is_stopping:
-            if connection := self._take_waiting() or self._next_hit(SIGNAL_SECONDS):
+            seconds = _frost.patience() if _frost.is_frozen else SIGNAL_SECONDS
+            if connection := self._take_waiting() or self._next_hit(seconds):
                 self._count_idle(-1)
+                if _frost.is_ready:
+                    _frost.freeze()
                 self._serve_hit(connection, _Hit(self.library, open, resource))
 
     def _serve_hit(self, connection: _Connection, hit: _Hit) -> None:

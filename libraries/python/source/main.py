@@ -8,6 +8,7 @@ script starts the example at the end: zhit serve --listen sum.sock -- ./server.p
 from __future__ import annotations
 
 import _socket
+import _weakref
 import atexit
 import contextlib
 import contextvars
@@ -15,6 +16,7 @@ import faulthandler
 import functools
 import gc
 import io
+import operator
 import os
 import re
 import select
@@ -29,7 +31,9 @@ import time
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from operator import methodcaller
+from enum import Enum
+from itertools import chain, compress, repeat, starmap, tee
+from operator import itemgetter, le, lt, methodcaller, sub
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
 
@@ -56,6 +60,8 @@ if TYPE_CHECKING:
 # #include "logs.py"
 # #include "crashes.py"
 # #include "cycles.py"
+# #include "watch.py"
+# #include "frost.py"
 # #include "listener.py"
 # #include "requests.py"
 # #include "replies.py"

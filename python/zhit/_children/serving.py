@@ -103,18 +103,24 @@ def _serve(hits: _Connection, frames: Frames, broadcasts: _Connection, *function
     sigint_before = signal.getsignal(signal.SIGINT)
     if library.setup:
         library.setup()
-    threading.Thread(target=_answer_broadcasts, args=(broadcasts, library), name="broadcast", daemon=True).start()
+    server._frost.begin()
+    broadcaster = server._Hit(library, library.open)
+    threading.Thread(target=_answer_broadcasts, args=(broadcasts, broadcaster), name="broadcast", daemon=True).start()
     hits.send(OWN_SIGINT if Sigint.is_taken_over(sigint_before) else READY)
-    with contextlib.suppress(KeyboardInterrupt, ConnectionError):
-        _serve_hits(hits, frames, server._Hit(library, library.open))
+    try:
+        with contextlib.suppress(KeyboardInterrupt, ConnectionError):
+            _serve_hits(hits, frames, server._Hit(library, library.open))
+    finally:
+        server._frost.end()
     if library.teardown:
         server._call_and_log(library.teardown)
+    del broadcaster.library, broadcaster.open  # Otherwise its thread keeps the program's globals alive, and their files are not flushed.
     sys.exit()
 
 
-def _answer_broadcasts(connection: _Connection, library: server._Library) -> None:
+def _answer_broadcasts(connection: _Connection, hit: server._Hit) -> None:
     server.thread.is_broadcast, server.thread.owner = True, os.getpid()
-    server._Hit(library, library.open).serve(connection)
+    hit.serve(connection)
 
 
 def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: bytes, frames: Frames) -> None:
@@ -143,6 +149,8 @@ def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> No
                 # Retire only after a request, because `setup` may retire every server.
                 connection.send(RETIRED if connection.request and hosting.has_retired() else READY)
             elif kind in b"DE":
+                if server._frost.is_ready and not hit.states:
+                    server._frost.freeze()
                 connection.begin_request()
                 run(_answer, connection, hit, kind, payload, frames)
                 connection.is_answering = False

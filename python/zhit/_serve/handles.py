@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copyreg
+import gc
 import os
 from collections.abc import Generator, Sequence
 from types import AsyncGeneratorType, CoroutineType, GeneratorType, MethodDescriptorType
@@ -124,6 +125,10 @@ class Handles:
             raise ValueError("cannot read the request: release must be an array of numbers")
         for number in numbers:
             self._objects.pop(number, None)
+
+    def tracked(self) -> dict[int, type]:
+        """The ids and classes of the instance and the handles, unless the garbage collector ignores them."""
+        return {id(one): type(one) for one in (self.instance, *self._objects.values()) if gc.is_tracked(one)}
 
     def take_all(self) -> list[Any]:
         """Gives up the instance and every handle. Dropping the list frees the newest object first."""
