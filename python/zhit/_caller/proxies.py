@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from zhit._caller import operators
-from zhit._caller.members import AwaitableMember, CallableAttribute, Method, Unknown
+from zhit._caller.members import CallableAttribute, Method
 from zhit._caller.methods import method_name
 from zhit._caller.remotes import Remote, set_slot
 from zhit._wire.classes import NATIVE
@@ -34,10 +34,11 @@ class Proxy(Remote):
         if name.startswith("_"):
             raise _private(name)
         caller = self._caller
-        if caller.is_async or not caller.served.uses_pickle:
-            return (AwaitableMember if caller.is_async else Unknown)(caller.call, self, name)
-        is_listed = self._number is None and name in caller.served.listed.get(self._class_name, ())
-        if caller.hides_method or not (is_listed or (self._class_name, name) in caller.served.methods):
+        if caller.unknown_member:
+            return caller.unknown_member(caller.call, self, name)
+        if caller.hides_method or not (
+            (name in caller.listed and self._number is None) or (self._class_name, name) in caller.served.methods
+        ):
             reply = caller.ask(self._message({"do": "get", "name": name}))
             if "callable" not in reply:
                 return reply["value"]
@@ -113,6 +114,7 @@ class NativeHandle(Proxy):
     Handles to Python objects don't support `with`, because the block would not run the object's own `__enter__` and `__exit__`."""
 
     __slots__ = ()
+    _number: int
     _why_read_only = "in a C server: it has only methods; call one of them"
 
     def __enter__(self) -> Self:
@@ -131,7 +133,8 @@ class NativeHandle(Proxy):
     def _message(self, message: Request) -> Request:
         if self._release is None:
             raise ValueError(f"cannot use {self!r}: its with block has released it")
-        return Remote._message(self, message)  # Calling `super()` would cost more than the rest of this method.
+        message["object"] = self._number
+        return message
 
 
 class RemoteGenerator(Remote):
