@@ -237,6 +237,11 @@ impl LentConnection {
         connection: OwnedFd,
         terms: Terms<'_>,
     ) -> Result<Self, OwnedFd> {
+        let mut stop = stops::Watch::default();
+        if stop.is_stopped(&connection) {
+            // A job that was stopped while it waited must not begin.
+            return Err(connection);
+        }
         let (memory, word) = memory.begin_loan(terms.slot.number);
         // The thread may answer the first request as soon as it is sent.
         let reader = Reader::new(now, &memory, word);
@@ -278,7 +283,7 @@ impl LentConnection {
             progress: None,
             has_left: false,
             has_sent_all: false,
-            stop: stops::Watch::default(),
+            stop,
             must_look,
             awaits_caller: false,
         })
