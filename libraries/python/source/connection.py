@@ -9,8 +9,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .constants import BACKLOG_BYTES, BACKLOG_SECONDS, FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD
+from .constants import BACKLOG_BYTES, BACKLOG_SECONDS, CLOSE_ON_EXEC, FINISHED, FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD, RIGHTS_BYTES
 from .frost import _frost
+from .loan import _OFFER, _Loan
+from .memory import _shared
 from .process import _exit_if_child
 from .requests import _parse_options
 from .state import _process, _sockets
@@ -21,21 +23,24 @@ class _Connection:
 
     Another thread may read a long request while the Hit's thread writes the reply."""
 
+    slot = "Hit"  # The name for its thread.
+    label = ""  # The label that the caller gave its Hit.
+    is_ending = False  # Set when the server is shutting down.
+    _scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
+    _has_left = False  # Unlike `_has_ended`: a client that has finished sending may still be waiting for its reply.
+    _awaits_end = False  # Whether the last frame of a body that has arrived is a D.
+    _has_request = False  # Whether `begins_hit` has seen the first byte after the options.
+    _must_announce = False  # Whether a client that calls this server directly is waiting for a G frame.
+    _has_finished_loan = False
+
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
-        self.slot = "Hit"  # The name for its thread.
-        self.label = ""  # The label that the caller gave its Hit.
+        self.loan: _Loan | None = None  # While it is set, the socket is idle. `_sending` guards it during a request.
         self.request = 0  # The number of the running request.
-        self.is_answering = False
-        self.is_ending = False  # Set when the server is shutting down.
+        self.is_answering = self._has_ended = False
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
-        self._scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
         self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
-        self._has_ended = self._has_left = False  # These differ: a client that has finished sending may still be waiting for its reply.
-        self._awaits_end = False  # Whether the last frame of a body that has arrived is a D.
-        self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
-        self._must_announce = False  # Whether a client that calls this server directly is waiting for a G frame.
         self._flush_at = 0.0
         self._reading, self._sending = threading.Lock(), threading.RLock()
 
@@ -48,12 +53,24 @@ class _Connection:
             end = HEAD.size + int.from_bytes(start[1 : HEAD.size], "big")
             if len(start) < end or "broadcast" in (options := _parse_options(start[:1], start[HEAD.size : end])):
                 return False
-            self.socket.recv(end)
+            if start[end : end + 1] == b"L" and _shared.takes_loans:  # One read takes the offer, and any copy of the first request.
+                start, rights, _, _ = self.socket.recvmsg(PIECE, RIGHTS_BYTES, CLOSE_ON_EXEC)
+                loan = _Loan(self.socket, start[end:], rights)
+                self.loan, end = loan if loan.is_open else None, end + _OFFER.size
+            else:
+                self.socket.recv(end)
             self._has_request = len(start) > end
         except OSError:
             return False
         self.take_options(options)
         return True
+
+    def _follow_loan(self, loan: _Loan) -> None:
+        """Returns to the socket if the loan has ended."""
+        if not loan.is_open:
+            self.loan, self._has_finished_loan, self._has_ended = None, loan.is_finished, loan.is_finished or loan.is_cut
+            if loan.is_cancelled:
+                self._cancelled.add(self.request)
 
     def take_options(self, options: dict[str, str]) -> None:
         self.slot, self.label = options.get("slot", self.slot), options.get("label", "")
@@ -64,10 +81,16 @@ class _Connection:
         if self._must_announce:  # The client sends nothing before it has this frame.
             self._must_announce = False
             self._send(HEAD.pack(b"G", 0))
-        if _frost.is_frozen and not self._has_request:
+        if self._has_request:
+            return True
+        if loan := self.loan:
+            if (has_input := loan.has_input()) is not None:
+                return has_input
+            self._follow_loan(loan)
+        if _frost.is_frozen:
             _frost.await_input(self.socket)
         try:
-            return self._has_request or bool(self.socket.recv(1, socket.MSG_PEEK))
+            return bool(self.socket.recv(1, socket.MSG_PEEK))
         except ConnectionError:
             return False
 
@@ -89,6 +112,10 @@ class _Connection:
 
     def read_short(self) -> bytes | None:
         """A fast path: returns the payload if exactly one complete E frame arrives. Any other input is buffered for `read`."""
+        if loan := self.loan:
+            if (request := loan.receive()) is not None:
+                return request
+            self._follow_loan(loan)
         if self._input or self._output or self._has_ended:
             return None
         received = self._recv()
@@ -116,6 +143,22 @@ class _Connection:
         if len(self._output) >= PIECE:
             self.flush()
 
+    def reply(self, frames: bytes | Iterator[bytes | memoryview]) -> None:
+        """Sends the result of `reply_to`, which ends the running request."""
+        if not isinstance(frames, bytes):
+            for part in frames:
+                self.write(part)
+            frames = b""
+        self.is_answering = False
+        with self._sending:
+            if self._output or not frames:
+                self._output += frames
+                self.flush()
+            elif not ((loan := self.loan) and frames[:1] == b"E" and loan.send(frames)):
+                self._send(frames)
+            elif not loan.is_open:
+                self._follow_loan(loan)
+
     def flush(self) -> None:
         if self._output:
             with self._sending:
@@ -126,10 +169,21 @@ class _Connection:
     def _send(self, data: bytes | bytearray | memoryview) -> None:
         if self.owner != _process:
             _exit_if_child()
+        if self.loan and not self._end_loan():
+            return
         try:
             self.socket.sendall(data, NO_SIGPIPE)
         except OSError:
             self._has_left = True
+
+    def _end_loan(self) -> bool:
+        """Returns whether a frame may now take the socket. Between two requests, nobody would read it."""
+        with self._sending:
+            if loan := self.loan:
+                if loan.is_open and loan.is_running():
+                    loan.give_back()
+                self._follow_loan(loan)
+            return not (loan and (loan.is_open or loan.is_cut))
 
     def should_stop(self) -> bool:
         """Call this after each piece of a reply. Flushes the output periodically, and returns whether the request was cancelled."""
@@ -143,7 +197,12 @@ class _Connection:
 
     def is_cancelled(self, most: int = 2 * PIECE) -> bool:
         """Reads ahead until `most` bytes are buffered."""
-        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reading thread will see a C frame.
+        if self.loan and self.owner == _process:
+            with self._sending:
+                if (loan := self.loan) and loan.is_open and loan.is_running():
+                    loan.look(self.request)
+                    self._follow_loan(loan)
+        if not self.loan and self.owner == _process and self._reading.acquire(blocking=False):  # Or the reader will see a C frame.
             try:
                 self._receive_arrived(most)
             finally:
@@ -182,8 +241,15 @@ class _Connection:
                 self.socket.shutdown(socket.SHUT_RD)
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):  # A child process may have a copy of the connection.
-            self.socket.shutdown(socket.SHUT_RDWR)
+        with self._sending:
+            if self.loan and self.loan.is_open:
+                self.loan.leave()
+        try:  # Every Hit runs this, and `suppress` would double the cost.
+            if self._has_finished_loan:
+                self.socket.send(FINISHED, NO_SIGPIPE)
+            self.socket.shutdown(socket.SHUT_RDWR)  # A child process may have a copy of the connection.
+        except OSError:
+            pass
         _sockets.discard(self.socket)
         self.socket.close()
 

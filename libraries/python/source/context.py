@@ -8,8 +8,9 @@ import struct
 import threading
 
 from .connection import _Connection
+from .memory import _PAGE_WORDS, _THREAD, _shared
 from .replies import _encode, frame
-from .state import _LOANS_AT, _MEMORY_MARK, _RETIRES_AT, _SLOT_BYTES, _THREAD_AT, _memory, _process, _retirement, thread
+from .state import _LOANS_AT, _MEMORY_MARK, _RETIRES_AT, _memory, _process, _retirement, thread
 
 
 def progress(done: int, total: int = 0, text: str = "") -> None:
@@ -68,12 +69,8 @@ def _find_memory() -> int | None:
 def _announce_thread(slot: str) -> None:
     """Tells the worker which thread serves a slot such as "w1/3", so that a report can point to its stack."""
     number = slot.partition("/")[2]
-    if _memory is not None and number.isdecimal() and int(number):
-        try:  # Every Hit runs this, and `suppress` would double the cost.
-            if os.pread(_memory, len(_MEMORY_MARK), 0) == _MEMORY_MARK:  # If a library closed it, a file may have its number now.
-                os.pwrite(_memory, struct.pack("=Q", threading.get_ident()), int(number) * _SLOT_BYTES + _THREAD_AT)
-        except (OSError, OverflowError):
-            pass
+    if number.isdecimal() and 0 < (page := int(number) * _PAGE_WORDS) < _shared.calls_at:
+        _shared.words[page + _THREAD] = threading.get_ident()
 
 
 def _connection_of(function: str) -> _Connection:

@@ -80,7 +80,7 @@ class _Frost:
         """Runs the full collection if it is due. Returns how long this thread may then block. Call this if `is_frozen`."""
         if threading.get_ident() != self._thread:
             return SIGNAL_SECONDS
-        if (seconds := self._seconds_left(is_in_hit)) > 0:
+        if (seconds := self.seconds_left(is_in_hit)) > 0:
             return min(seconds, SIGNAL_SECONDS)
         self._catch_up()
         return SIGNAL_SECONDS
@@ -98,7 +98,7 @@ class _Frost:
         if self.is_frozen:
             found, is_clean = self._collect_young(states)
             has_grown = is_clean and self._has_grown()
-            if is_clean and not has_grown and self.is_frozen and self._seconds_left() > 0:
+            if is_clean and not has_grown and self.is_frozen and self.seconds_left() > 0:
                 self.expects_garbage = bool(found)
                 if found:
                     self._uses, self._garbage_at = self._uses + 1, time.monotonic()
@@ -111,7 +111,7 @@ class _Frost:
         self._prepare(bool(found) and pause < FREEZE_FACTOR * self._full_seconds, keeps_limit=has_grown and bool(old))
         return found, True
 
-    def _seconds_left(self, is_in_hit: bool = False) -> float:
+    def seconds_left(self, is_in_hit: bool = False) -> float:
         """A collection inside a Hit comes last, because the end of that Hit then needs another."""
         period = max(FREEZE_SECONDS, FREEZE_FACTOR * self._full_seconds)
         return self._frozen_at + period * (IN_HIT_FACTOR if is_in_hit else 1) - time.monotonic()

@@ -86,8 +86,10 @@ class _LastingServer(_Server):
 
     def _serve_hits(self, resource: object, first: _Connection | None) -> None:
         open = _with_resource(self.library.open, resource)
+        # Some libraries recognize the main thread by its name.
+        named = None if threading.current_thread() is threading.main_thread() else threading.current_thread()
         if first:
-            self._serve_hit(first, _Hit(self.library, open, resource))
+            self._serve_hit(first, _Hit(self.library, open, resource), named)
         else:
             with contextlib.suppress(threading.BrokenBarrierError):
                 self._all_set_up.wait()
@@ -97,17 +99,16 @@ class _LastingServer(_Server):
                 self._count_idle(-1)
                 if _frost.is_ready:
                     _frost.freeze()
-                self._serve_hit(connection, _Hit(self.library, open, resource))
+                self._serve_hit(connection, _Hit(self.library, open, resource), named)
 
-    def _serve_hit(self, connection: _Connection, hit: _Hit) -> None:
-        current = threading.current_thread()
-        is_main = current is threading.main_thread()
-        if not is_main:  # Some libraries recognize the main thread by its name.
-            current.name = connection.slot
+    def _serve_hit(self, connection: _Connection, hit: _Hit, named: threading.Thread | None) -> None:
+        """`named` is this thread, unless it is the main thread."""
+        if named:
+            named.name = connection.slot
         try:
             _contexts.new_runner()(hit.serve, connection)
         except BaseException as error:
-            if is_main and isinstance(error, (KeyboardInterrupt, SystemExit)):  # A signal handler has raised it.
+            if not named and isinstance(error, (KeyboardInterrupt, SystemExit)):  # A signal handler has raised it.
                 raise
             _log(error)
         finally:

@@ -16,6 +16,7 @@ import faulthandler
 import functools
 import gc
 import io
+import mmap
 import operator
 import os
 import re
@@ -29,6 +30,7 @@ import sysconfig
 import threading
 import time
 import traceback
+from bisect import bisect_left
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
@@ -53,6 +55,8 @@ if TYPE_CHECKING:
 # #include "lasting_server.py"
 # #include "hit.py"
 # #include "connection.py"
+# #include "memory.py"
+# #include "loan.py"
 # #include "process.py"
 # #include "template.py"
 # #include "descriptors.py"

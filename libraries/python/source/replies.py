@@ -14,25 +14,28 @@ from .process import _exit_if_child
 from .state import Disconnected, Failed, Reply, thread
 
 
-def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> Iterator[bytes | memoryview]:
-    """Yields the frames of the reply, or of the error if the function raises an exception."""
+def reply_to(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> bytes | Iterator[bytes | memoryview]:
+    """Returns the only frame of a short reply or of an error, and otherwise the frames of the reply."""
     try:
         reply: Any = answer(request)
         _exit_if_child()
         _fail_if_cut()
         if isinstance(reply, str):
             reply = reply.encode()
-        if isinstance(reply, bytes) and 0 < len(reply) <= PIECE:
-            yield frame(b"D", reply) + END
-        else:
-            whole = bytes_of(reply)
-            yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
-            _fail_if_cut()
-            yield END
-    except Disconnected:
-        raise
+        if isinstance(reply, bytes) and len(reply) <= PIECE:
+            return HEAD.pack(b"E", len(reply)) + reply
     except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only this request
-        _exit_if_child(error)
+        return _failure_frame(error)
+    return _long_frames(reply)
+
+
+def _long_frames(reply: Any) -> Iterator[bytes | memoryview]:
+    try:
+        whole = bytes_of(reply)
+        yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
+        _fail_if_cut()
+        yield END
+    except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only this request
         yield _failure_frame(error)
 
 
@@ -70,6 +73,9 @@ def _data_frames(view: memoryview) -> Iterator[bytes | memoryview]:
 
 def _failure_frame(error: BaseException) -> bytes:
     """Returns the frame that reports an exception to the caller. The log gets the traceback, unless the exception is `Failed`."""
+    if isinstance(error, Disconnected):
+        raise error
+    _exit_if_child(error)
     names = {kind.__name__ for kind in type(error).__mro__}  # Compare names, because this file cannot import the client's classes.
     if "Failed" not in names:
         _log(error)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 from .connection import _Connection
 from .constants import BODY_FRAME_BYTES, HEAD, INVALID, NO_SIGPIPE, PAYLOAD_BYTES, PIECE
-from .replies import _end_frame, reply_frames
+from .replies import _end_frame, reply_to
 from .state import Disconnected, Reply, thread
 
 
@@ -30,7 +30,12 @@ def read_options(connection: socket.socket) -> dict[str, str]:
 def _parse_options(kind: bytes, payload: bytes) -> dict[str, str]:
     """Parses a first frame. With `--connect`, the worker sends no H, and so the label comes in an N frame."""
     text = payload.decode(errors="replace")
-    return {"label": text} if kind == b"N" else dict(line.partition("=")[::2] for line in text.split("\n"))
+    if kind == b"N":
+        return {"label": text}
+    options: dict[str, str] = {}
+    for line in text.split("\n"):
+        name, _, options[name] = line.partition("=")
+    return options
 
 
 def _receive_exactly(connection: socket.socket, size: int) -> bytes:
@@ -46,27 +51,25 @@ def _receive_exactly(connection: socket.socket, size: int) -> bytes:
 def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]], Reply]) -> None:
     """Answers the requests of a connection until it ends."""
     frames = read_frames(connection)
-    begun = answered = 0
     try:
         for kind, payload in frames:
-            if kind not in b"DE":
+            if kind == b"E":
+                connection.begin_request()
+                connection.reply(reply_to(answer, iter((payload,))))
+            elif kind == b"D":
+                connection.begin_request()
+                request = read_request(kind, payload, frames)
+                connection.reply(reply_to(answer, connection.in_turn(request)))
+                for _ in () if connection.is_ending else connection.in_turn(request):  # Discard whatever `call` left unread.
+                    pass
+            else:
                 if kind == b"N":  # A session is starting its next web request.
                     connection.label = payload.decode(errors="replace")
                 continue
-            begun += 1
-            connection.begin_request()
-            request = iter((payload,)) if kind == b"E" else read_request(kind, payload, frames)
-            for frame in reply_frames(answer, request if kind == b"E" else connection.in_turn(request)):
-                connection.write(frame)
-            answered += 1
-            connection.is_answering = False
-            connection.flush()
             if connection.is_ending:
                 return
-            for _ in () if kind == b"E" else connection.in_turn(request):  # Discard whatever `call` left unread.
-                pass
     except _InvalidFrame as error:
-        connection.write(_end_frame(INVALID, answered, begun, str(error)))
+        connection.write(_end_frame(INVALID, connection.request - connection.is_answering, connection.request, str(error)))
         connection.flush()
     finally:
         connection.is_answering = False

@@ -17,6 +17,7 @@ from .cycles import _large_states
 from .hit import _takes_nothing
 from .lasting_server import _LastingServer
 from .listener import find_listener, listen
+from .memory import _shared
 from .state import Reply, Resource, State, _memory  # noqa: F401 - `_serve` assigns `_memory`
 from .template import forked
 from .threaded_server import _Server, require_real_threads
@@ -123,6 +124,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     inherited = find_listener()
     if (_memory := _find_memory()) is not None:
         os.set_inheritable(_memory, False)  # Children of the library must not get it.
+        _shared.attach(_memory, has_one_slot=os.environ.get("ZHIT_SLOTS") == "1")
     _build.announce(_memory)
     _crashes.hold(_memory)  # A copy of a template had no memory when it imported this file.
     kind = _LastingServer if library.setup or library.teardown else _Server

@@ -50,7 +50,6 @@ _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
 _MAY_STOP_AT, _TRACEBACK_PIPE_AT = 32, 88  # As in src/worker/process/memory.rs.
-_SLOT_BYTES, _THREAD_AT = 4800, 4088  # The size of a slot's part of that memory, and an offset in it. As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # `retire` sets this instead of `_memory` if a `Pool` started the server without a worker.
 _greetings: list[Callable[[], bytes]] = []  # Each returns a frame that follows `READY`. `zhit.host` lists its methods there.

@@ -23,6 +23,7 @@ from .context import _find_memory
 from .copy_exit import _Copy, _writable_files
 from .descriptors import _close_descriptor, _Descriptor, _Descriptors, _mappings, _refuse_escapes, _revoke_descriptors
 from .logs import _log_handlers, _reschedule_rotations
+from .memory import _shared
 from .process import _status
 from .state import _before_first_hit
 
@@ -79,6 +80,7 @@ class _Template:
         self._getenv.restype = ctypes.c_char_p
         self._syscall.argtypes, self._prctl.argtypes = [ctypes.c_long] * 3, [ctypes.c_ulong] * 5
         self._files = files
+        _shared.load_atomics()
         self._hooks, self._descriptors = _ForkHooks(), _Descriptors()
 
     def flush(self) -> None:

@@ -17,6 +17,7 @@ from .connection import _Connection
 from .constants import NO_SIGPIPE, READY, RETRY_SECONDS, SIGNAL_SECONDS
 from .hit import _Hit
 from .listener import admit
+from .memory import _shared
 from .process import _exit_now, _Sigterm
 from .requests import read_options
 from .serve import _Library
@@ -35,6 +36,7 @@ class _Server:
         self._connections: set[_Connection] = set()
         self._threads: set[threading.Thread] = set()
         self._kind = (int(listener.family), int(listener.type), listener.proto)  # Saves Python from querying these for each connection.
+        self._accept_file = cast(Any, listener)._accept
         listener.setblocking(False)
         _sockets.add(listener)
 
@@ -84,7 +86,7 @@ class _Server:
             return None
         try:
             # gevent may have replaced socket.socket, and its own class works on a single thread.
-            client = cast(socket.socket, _socket.socket(*self._kind, cast(Any, self.listener)._accept()[0]))
+            client: Any = _socket.socket(*self._kind, self._accept_file()[0])
         except BlockingIOError:
             return None
         except OSError as error:  # Too many open files: try again when some Hits have ended.
@@ -112,7 +114,10 @@ class _Server:
         thread.owner = _process
         with contextlib.suppress(ConnectionError):
             if not self.is_private or admit(connection.socket):
-                connection.take_options(read_options(connection.socket))
+                if _shared.takes_loans and connection.socket.recv(1, socket.MSG_PEEK) and connection.begins_hit():
+                    threading.current_thread().name = connection.slot
+                else:
+                    connection.take_options(read_options(connection.socket))
                 self._dispatch(connection)
                 return
         self._close(connection)
@@ -168,6 +173,8 @@ class _Bell:
 
 def require_real_threads() -> None:
     """Exits if greenlets have replaced threads. All Hits would then share one thread, and the state that a library keeps for it."""
+    if "gevent.monkey" not in sys.modules and "eventlet.patcher" not in sys.modules:  # Every Hit runs this.
+        return
     for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
         is_patched = getattr(sys.modules.get(module), check, None)
         if is_patched and is_patched(part):

@@ -32,7 +32,7 @@ from zhit._caller.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, ob
 from zhit._caller.forks import PerProcess, daemon
 from zhit._caller.places import Options, Place
 from zhit._serve import functions
-from zhit.client import Busy, Failed, Lost
+from zhit.client import Busy, Failed, Hit, Lost
 from zhit.server import CANCELLED
 
 JOBS_AT_ADDRESS = 8  # The number of concurrent jobs for a pool with an address, unless `slots` or `processes` is set.
@@ -87,6 +87,7 @@ class Jobs(PerProcess):
         """A job waits up to `start_seconds` for a replacement server to start. With `may_share`, several jobs may use one Hit."""
         self.served, self.place, self.slots, self.start_seconds, self.may_share = served, place, slots, start_seconds, may_share
         self.is_private = False  # Set if nothing but these jobs ever waits for a Hit to end.
+        self.expects_loan = False  # Set if the pool is private and its last reply came over a lent connection.
         self.has_logging = False
         self.explain: Callable[[BaseException, tuple[Any, ...]], None] | None = None  # Receives each error, and the arguments of its call.
         self.aborted: BaseException | None = None
@@ -100,13 +101,14 @@ class Jobs(PerProcess):
         self._threads: dict[threading.Thread, _Job | None] = {}  # Maps each thread to its current job.
         self._dropping = 0  # The number of threads that have dequeued jobs to cancel or fail them.
         self._idle = self._finishers = 0  # Counts of threads waiting for a new job, and for all jobs to finish.
+        self._bells: list[threading.Lock] = []  # Releasing one wakes an idle thread. The last one is the likeliest to have a Hit.
         self.unserved: dict[Runner, float] = {}  # The start time of each Hit that is still waiting for its first reply.
         self._unread: dict[Finish, None] = {}  # One callback per map that still has items to submit.
 
     def _renew_lock(self) -> None:
         if not self._threads:
             super()._renew_lock()
-            self._changed, self._arrived = threading.Condition(self._lock), threading.Condition(self._lock)
+            self._changed = threading.Condition(self._lock)
 
     def _own(self) -> threading.Condition:
         """Returns the condition after checking for a fork, because a child must not run its parent's jobs."""
@@ -120,8 +122,8 @@ class Jobs(PerProcess):
         with self._lock:
             if self._refusal:
                 raise self._refusal()
-            if self._idle:
-                self._arrived.notify()
+            if self._bells:
+                self._bells.pop().release()
             if self._idle <= len(self.waiting) and len(self._threads) < self.slots:
                 thread = daemon(_THREAD, self._work, IDLE_SECONDS)
                 try:
@@ -141,27 +143,37 @@ class Jobs(PerProcess):
 
     def _work(self, idle_seconds: float) -> None:
         runner, thread, pid = Runner(self), threading.current_thread(), self._pid
-        may_wait = True
+        (bell := threading.Lock()).acquire()
+        seconds, has_rung, may_wait = 0.0, False, True
         while True:
             with self._lock:
                 if pid != self._pid:  # Unlike a thread, a greenlet keeps running in a forked child.
                     return
-                job = self.waiting.popitem(last=False)[1] if self.waiting else None
-                self._threads[thread] = job
-                if not job and not runner.caller:
-                    if self._finishers or not may_wait:
-                        del self._threads[thread]
-                        self._note_idle()
-                        return
+                if seconds > 0:
+                    self._idle -= 1
+                    if not has_rung and not bell.acquire(blocking=False):
+                        self._bells.remove(bell)
+                        may_wait = bool(runner.caller)
+                job = self._threads[thread] = self.waiting.popitem(last=False)[1] if self.waiting else None
+                seconds = 0 if job or self._finishers or not may_wait else runner.patience(idle_seconds)
+                if seconds > 0:
                     self._idle += 1
-                    may_wait = self._arrived.wait(idle_seconds)
-                    if pid == self._pid:
-                        self._idle -= 1
+                    self._bells.append(bell)
+                elif not job and not runner.caller:
+                    del self._threads[thread]
+                    self._note_idle()
+                    return
             if job:
                 runner.run(job)
                 may_wait = True
+            elif seconds > 0:
+                has_rung = bell.acquire(timeout=seconds)
             else:
                 runner.end_hit()
+
+    def _wake_all(self) -> None:
+        while self._bells:
+            self._bells.pop().release()
 
     def _note_idle(self) -> None:
         if not self._threads and not self._unread:
@@ -260,7 +272,7 @@ class Jobs(PerProcess):
             with self._changed:
                 self._finishers += 1
                 try:
-                    self._arrived.notify_all()
+                    self._wake_all()
                     self._changed.wait_for(lambda: not self._threads)
                 finally:
                     self._finishers -= 1
@@ -275,7 +287,7 @@ class Jobs(PerProcess):
             if self.waiting or not all(not job or (job.future.done() and _is_quick_to_finish(job.future)) for job in threads.values()):
                 return
             self._finishers += 1
-            self._arrived.notify_all()
+            self._wake_all()
         try:
             for thread in threads.keys() - {threading.current_thread()}:
                 thread.join(end - time.monotonic())
@@ -333,19 +345,23 @@ class Runner:
         self.caller: Caller | None = None
         self._options = ""  # The current Hit's options. A job with a different label, deadline or trace needs a new Hit.
         self._hit_at = self._sent_at = 0.0
+        self._idle_until = 0.0  # Until then, the Hit may stay open without a job.
         self._made_room_until = 0.0  # Hits started before this time were ahead of ours in the queue, so they have a slot by now.
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
     def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
-        """Never keeps an idle Hit: if its server died in the meantime, zhit could not prove that the next job did not run."""
         jobs, now = self._jobs, time.monotonic()
         if jobs.unserved and now - self._hit_at >= SHARE_SECONDS:
             overdue_at = now - OVERDUE_JOBS * (now - self._sent_at)
             if any(self._made_room_until < began_at < overdue_at for began_at in jobs.unserved.copy().values()):
                 self._made_room_until = overdue_at
                 return False
-        limit = PRIVATE_SECONDS if jobs.is_private else SHARE_SECONDS
-        return bool(jobs.waiting) and now - self._hit_at < limit and (future is None or _is_quick_to_finish(future))
+        until = self._hit_at + (PRIVATE_SECONDS if jobs.is_private else SHARE_SECONDS) if jobs.waiting else self._idle_until
+        return now < until and (future is None or _is_quick_to_finish(future))
+
+    def patience(self, most: float) -> float:
+        """Returns how long the thread may wait for a job before it must end its Hit, or exit if it has none."""
+        return min(most, self._idle_until - time.monotonic()) if self.caller else most
 
     def end_hit(self) -> None:
         caller, self.caller = self.caller, None
@@ -412,7 +428,7 @@ class Runner:
                     raise jobs.aborted or CancelledError()
                 if job.is_stopped:
                     raise _stopped()
-                return caller.ask_job(jobs.may_share and bool(jobs.waiting), job.method, args, kwargs)
+                return caller.ask_job(jobs.may_share and (jobs.expects_loan or bool(jobs.waiting)), job.method, args, kwargs)
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
@@ -437,6 +453,9 @@ class Runner:
             finally:
                 jobs.unserved.pop(self, None)
                 job.caller = None
+                # Only a loan proves that the next job did not run if the server dies while its Hit is idle.
+                jobs.expects_loan = is_lent = caller is not None and _is_still_lent(caller.link) and jobs.is_private
+                self._idle_until = self._hit_at + SHARE_SECONDS if is_lent else 0
                 if caller and (job.is_stopped or not caller.takes_more):  # A stop applies to the rest of the Hit.
                     self.end_hit()
                 elif caller and caller.observer:
@@ -459,6 +478,11 @@ class Runner:
         self.caller = connect(jobs.served, jobs.place, observer, options)
         self._options, self._hit_at = options.text, time.monotonic()
         return self.caller
+
+
+def _is_still_lent(link: object) -> bool:
+    """Takes the L frame with which an executor's server follows each reply that it has sent over a lent connection."""
+    return isinstance(link, Hit) and bool(events := link._parser.events) and events[0][0] == b"L" and bool(events.popleft())
 
 
 def _stopped() -> Failed:

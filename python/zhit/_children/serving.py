@@ -126,7 +126,8 @@ def _answer_broadcasts(connection: _Connection, hit: server._Hit) -> None:
 def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: bytes, frames: Frames) -> None:
     request = server.read_request(kind, payload, itertools.takewhile(lambda frame: frame[0] != CUT, frames))
     try:
-        for frame in server.reply_frames(hit.answer, iter((payload,)) if kind == b"E" else connection.in_turn(request)):
+        reply = server.reply_to(hit.answer, iter((payload,)) if kind == b"E" else connection.in_turn(request))
+        for frame in [reply] if isinstance(reply, bytes) else reply:
             connection.write(frame)
     except server.Disconnected:
         connection.send(b"F", server.CANCELLED.to_bytes(4, "big") + b"the stream was cut")
