@@ -9,7 +9,20 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .constants import BACKLOG_BYTES, BACKLOG_SECONDS, CLOSE_ON_EXEC, FINISHED, FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD, RIGHTS_BYTES
+from .constants import (
+    BACKLOG_BYTES,
+    BACKLOG_SECONDS,
+    CLOSE_ON_EXEC,
+    FINISHED,
+    FLUSH_SECONDS,
+    HEAD,
+    NO_SIGPIPE,
+    OPTIONS_BYTES,
+    PEEK_NOW,
+    PIECE,
+    REQUESTS_AHEAD,
+    RIGHTS_BYTES,
+)
 from .frost import _frost
 from .loan import _OFFER, _Loan
 from .memory import _shared

@@ -94,7 +94,9 @@ class _Loan:
     def send(self, reply: bytes) -> bool:
         """Sends an E frame. Returns false if it must take the line instead."""
         page, words, running_at, data = self._page, _shared.words, self._calls_at + _RUNNING, reply + _shared.confirmation
-        if len(data) > _SMALL_BYTES and len(data) > min(self._client.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2 - 64, _LENT_BYTES):
+        if len(data) > _SMALL_BYTES and len(data) > min(
+            self._client.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2 - 64, _LENT_BYTES
+        ):
             return False
         began, size_in, size_out = page[_BEGAN], page[_BYTES_IN], len(reply) - HEAD.size
         ended = time.clock_gettime_ns(_CLOCK_BOOTTIME) // 1000
