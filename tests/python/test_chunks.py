@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import copyreg
 import dataclasses
+import datetime
 import gc
 import io
 import pickle
@@ -145,6 +146,9 @@ class Jobs:
             value.extra = 1
         return value
 
+    def dated(self, day: int) -> Frozen:
+        return Frozen(day, [datetime.date.fromordinal(day)])
+
     def repeat(self, part: Any, count: int) -> Any:
         return part * count
 
@@ -207,6 +211,12 @@ def test_each_row_is_a_snapshot_and_fails_alone(monkeypatch: pytest.MonkeyPatch,
     assert all(each.left is each.right for each in results)
     equal([hasattr(each, "extra") for each in results], [False, False, kind is Plain, False, False])
     equal(counts, [3 if kind is Plain else 4])
+
+
+def test_a_time_in_a_row_is_copied_unless_it_is_a_handle(monkeypatch: pytest.MonkeyPatch) -> None:
+    equal(in_one_chunk("dated", [1, 2]), [Frozen(day, [datetime.date.fromordinal(day)]) for day in (1, 2)])
+    monkeypatch.setattr(Jobs, "handles", (datetime.date,), raising=False)
+    assert all("it stays in the server" in str(error) for error in in_one_chunk("dated", [1, 2]))
 
 
 def test_rows_that_do_not_fit_the_callers_class_fail_one_by_one() -> None:

@@ -13,7 +13,7 @@ from zhit._serve.handles import refuse_async
 from zhit._serve.replies import JOB_HAS_RUN, METHOD_HAS_RUN, PICKLE, Replier, with_advice
 from zhit._serve.requests import required
 from zhit._wire.keys import Request
-from zhit._wire.messages import Packed, marked
+from zhit._wire.messages import Packed, joined, marked
 from zhit._wire.values import SCALARS
 from zhit.client import Lost
 from zhit.server import _contexts, _exit_if_child, thread
@@ -34,7 +34,7 @@ class JobRunner(Replier):
             return self._run_function(args)
         self._name_early(request["method"])
         outcome = self._run_method(request, args, request.get("kwargs", {}), None)
-        return outcome if type(outcome) is list else self._encode(outcome, "scalars", {})
+        return _as_reply(outcome) if type(outcome) is list else self._encode(outcome, "scalars", {})
 
     def _run_function(self, job: Sequence[Any]) -> Packed:
         """`job` holds the function, its positional arguments and, optionally, its keyword arguments."""
@@ -47,7 +47,7 @@ class JobRunner(Replier):
             _exit_if_child()
             return self._encode(value, "job", {})
         except BaseException as error:  # noqa: BLE001 - sent to the caller
-            return self._failed(error)
+            return _as_reply(self._failed(error))
 
     def _run_method(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any], results: chunks.Results | None) -> chunks.Outcome:
         try:
@@ -180,6 +180,11 @@ class JobRunner(Replier):
                 directory.restore()
             if monotonic() > check_at:
                 check_at = self._check_caller()
+
+
+def _as_reply(parts: list[Any]) -> Packed:
+    """Undoes `_as_list`. In a `Packed` list, the first part must be just the line."""
+    return parts if len(parts) > 1 else joined(parts)
 
 
 def _as_list(reply: Packed) -> list[Any]:

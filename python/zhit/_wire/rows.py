@@ -1,23 +1,25 @@
 """Sends the alike results of a chunk as rows: their class and attribute names once, and a pickle of each result's values.
 
-Only built-in values qualify, so C code alone writes and reads a row. No code of the result runs, and `ChunkPickler` can start over."""
+Only built-in values and times qualify, so C code reads a row. No code of the result runs, and `ChunkPickler` can start over."""
 
 from __future__ import annotations
 
 import collections
 import contextlib
+import datetime
 import functools
 import pickle
 import sys
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
-from typing import Any, NoReturn, Optional
+from typing import Any, Optional
 
 from zhit._wire.pickles import PROTOCOL, ChunkPickler, is_permanent
 from zhit._wire.values import Refer
 
 ROWS = "rows"  # In `accept`.
 
+_TIMES = {datetime.date, datetime.time, datetime.datetime, datetime.timedelta, datetime.timezone}
 _CONTAINERS = (dict, list, tuple, set, frozenset)
 
 Group = tuple[bytes, str, tuple[str, ...], list[int]]  # The class's pickle, its layout, the attribute names, and the rows' positions.
@@ -32,7 +34,7 @@ class Packer:
     def __init__(self, pickler: ChunkPickler | None, builtin: list[int] | None) -> None:
         self.groups: list[Group] = []
         self._classes = pickler
-        self._plans: dict[type, _Plan] = dict.fromkeys(_CONTAINERS, None if builtin is None else ("", (), builtin))
+        self._plans: dict[type, _Plan] = dict.fromkeys((*_CONTAINERS, *_TIMES), None if builtin is None else ("", (), builtin))
         self._written: collections.deque[bytes] = collections.deque(maxlen=1)  # `insert` stops a value that needs a second frame.
         self._pickler = _BuiltinPickler(SimpleNamespace(write=functools.partial(self._written.insert, 0)), PROTOCOL)
 
@@ -43,6 +45,8 @@ class Packer:
             if not (plan := self._plans.get(kind) or self._plan_for(value)):
                 return None
             layout, names, positions = plan
+            if refer:
+                self._pickler.refer = refer
             if layout:
                 if refer:
                     refer(value)
@@ -117,6 +121,10 @@ def _build(kind: Any, layout: str, names: tuple[str, ...], rows: list[list[Any]]
 
 
 class _BuiltinPickler(pickle.Pickler):
-    def reducer_override(self, value: Any) -> NoReturn:
+    refer: Refer | None = None  # Raises for a value that must stay in the server.
+
+    def reducer_override(self, value: Any) -> Any:
         """pickle calls this for everything but scalars and built-in containers."""
+        if (value if type(value) is type else type(value)) in _TIMES and not (self.refer and self.refer(value)):
+            return NotImplemented
         raise pickle.PicklingError
