@@ -5,7 +5,7 @@ behind a long backlog.
 
     Jobs.submit --> waiting --> Runner.run --> Runner.send --> Caller.ask_job --Hit--> Session.answer
        ^                           |           gets or keeps   packs the request,         |
-    maps.Results                   |           a Hit           and reads the reply     Session._run_job
+    maps.Results                   |           a Hit           and reads the reply     JobRunner._run_job
        ^                           |                                                   once for each item
        +--------- Future <---------+
 
