@@ -341,6 +341,8 @@ def test_a_class_is_named_by_its_file(site):
     path = site.write("shelf/single.py", "class Single:\n    def one(self): return 1")
     with zhit.Pool(f"{path}:Single", in_process=True).open() as single:
         equal(single.one(), 1)
+    with raises(FileNotFoundError, f"{path.parent}/missing.py"):
+        zhit.Pool(f"{path.parent}/missing.py:Single", in_process=True).call("one")
 
 
 def test_wrong_uses_of_a_pool_get_advice(served):

@@ -105,6 +105,9 @@ def add_to_path(target: str) -> str:
     """Makes a target such as "lib/pdf.py:Pdf" importable, and returns the name to pass to `load`."""
     module, name = split_target(target)
     if not (module.endswith(".py") and os.path.isfile(module)):
+        if os.sep in module:
+            path = os.path.abspath(module)
+            raise FileNotFoundError(f"cannot load {name}: {path} is not a Python file; check the path and the working directory")
         return target
     if sys.path[:1] != [folder := os.path.dirname(os.path.abspath(module))]:
         sys.path.insert(0, folder)
