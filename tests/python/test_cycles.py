@@ -304,7 +304,7 @@ def test_freezing_in_setup_keeps_only_the_cycles_of_that_moment(books):
 def test_a_preloaded_heap_is_not_scanned(books):
     with books(preload=True) as pool:
         run(pool, *[CYCLE] * 4, "gc.collect()")
-        equal(get(pool, "alive, is_frozen(), gc.callbacks"), (set(), True, []))
+        equal(get(pool, "alive, is_frozen(), len(gc.callbacks)"), (set(), True, 0))
 
 
 # A frozen heap
@@ -459,7 +459,7 @@ def test_a_server_leaves_what_the_program_freezes_later(books):
     with books(LONG_FREEZE, RING) as pool:
         freeze(pool)
         run(pool, f"gc.freeze(); {CYCLE}", "cache.clear(); gc.collect()", *[CYCLE] * 4, "gc.collect()")
-        equal(get(pool, "'ring' in alive, is_frozen(), gc.callbacks"), (True, True, []))
+        equal(get(pool, "'ring' in alive, is_frozen(), len(gc.callbacks)"), (True, True, 0))
 
 
 @everywhere
@@ -475,6 +475,16 @@ def test_teardown_and_the_exit_see_frozen_objects(books, here):
         run(pool, f"del cache[0]; {CYCLE}")
     equal([Path(name).read_text() for name in ("teardown", "log")], ["(False, False)", "flushed"])
     assert Path("farewell").exists()
+
+
+@needs_the_gil
+def test_a_finalizer_may_ask_for_a_cancellation_while_a_full_collection_is_due(books):
+    finalizer = "zhit.server.FREEZE_FACTOR = zhit.server.FREEZE_SECONDS = 0; cache[0] = zhit.cancelled()"
+    asking = f"class Asking(Cycle):\n    def __del__(self): {finalizer}"
+    with books(LONG_FREEZE, asking) as pool:
+        freeze(pool)
+        run(pool, "self.sheet = Asking('sheet', self)")
+        equal(get(pool, "list(cache)"), [0])
 
 
 def test_a_server_with_several_slots_does_not_freeze(books):

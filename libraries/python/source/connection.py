@@ -117,6 +117,8 @@ class _Connection:
         while (len(self._input) < size or self._scanned < size) and not self._has_ended:
             if self._output:  # The client may wait for the reply before it sends more.
                 self.flush()
+            if _frost.is_frozen:
+                _frost.await_input(self.socket)
             self._receive()
         result = bytes(self._input[:size])
         del self._input[:size]
@@ -131,6 +133,8 @@ class _Connection:
             self._follow_loan(loan)
         if self._input or self._output or self._has_ended:
             return None
+        if _frost.is_frozen:
+            _frost.await_input(self.socket)
         received = self._recv()
         if len(received) >= HEAD.size and HEAD.unpack_from(received) == (b"E", len(received) - HEAD.size):
             self._awaits_end = False
@@ -270,8 +274,6 @@ class _Connection:
         self._add(self._recv())
 
     def _recv(self, flags: int = 0) -> bytes:
-        if _frost.is_frozen:
-            _frost.await_input(self.socket)
         try:
             received = self.socket.recv(PIECE, flags)
         except OSError:

@@ -86,7 +86,9 @@ class _Frost:
         return SIGNAL_SECONDS
 
     def await_input(self, connection: socket.socket) -> None:
-        """Call this before blocking on a Hit's socket, if `is_frozen`. A caller may keep its Hit open for as long as it likes."""
+        """Call this before blocking on a Hit's socket, if `is_frozen`. A caller may keep its Hit open for as long as it likes.
+
+        Never call it from `cancelled`: a finalizer may call that, and would then wait for the collection that runs it."""
         while threading.get_ident() == self._thread:
             seconds = self.patience(is_in_hit=True)
             if not self.is_frozen or _has_input(connection, seconds):
