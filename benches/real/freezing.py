@@ -1,4 +1,4 @@
-"""The manual's advice for a class whose instances have reference cycles."""
+"""A heap that stays frozen. It shows what a server pays for thawing and watching its own."""
 
 from __future__ import annotations
 
