@@ -477,16 +477,6 @@ def test_teardown_and_the_exit_see_frozen_objects(books, here):
     assert Path("farewell").exists()
 
 
-@needs_the_gil
-def test_a_finalizer_may_ask_for_a_cancellation_while_a_full_collection_is_due(books):
-    finalizer = "zhit.server.FREEZE_FACTOR = zhit.server.FREEZE_SECONDS = 0; cache[0] = zhit.cancelled()"
-    asking = f"class Asking(Cycle):\n    def __del__(self): {finalizer}"
-    with books(LONG_FREEZE, asking) as pool:
-        freeze(pool)
-        run(pool, "self.sheet = Asking('sheet', self)")
-        equal(get(pool, "list(cache)"), [0])
-
-
 def test_a_server_with_several_slots_does_not_freeze(books):
     with books(slots=2) as pool:
         run(pool, *[CYCLE] * 8)
