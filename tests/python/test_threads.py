@@ -122,7 +122,7 @@ def test_other_connections_neither_take_the_thread_nor_wait_for_it(site):
             equal(probe.recv(1), b"")
         slow.sendall(options[7:] + frame(b"E", b"me() in made"))
         hit.close()
-        equal(slow.recv(9, socket.MSG_WAITALL), frame(b"D", b"True"))
+        equal(slow.recv(9, socket.MSG_WAITALL), frame(b"E", b"True"))
 
 
 def test_a_thread_outlives_each_exception(site):
