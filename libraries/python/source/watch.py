@@ -20,7 +20,8 @@ from .constants import STATE_OBJECTS, WATCHED_OBJECTS
 from .frost import _unfrozen
 
 _PLAIN_MODULES = ("builtins", "collections", "inspect", "re", "typing", "weakref", "_thread")  # Imports leave thousands of their objects.
-_BUSY_MODULES = ("contextlib", "ctypes", "itertools", "mmap", "zhit", "_contextvars", __name__)  # Each Hit creates or refers to some.
+# Each Hit creates or refers to objects of these. The flags of its decimal context claim to be from `abc`.
+_BUSY_MODULES = ("abc", "contextlib", "ctypes", "itertools", "mmap", "zhit", "_contextvars", __name__)
 _follow = getattr(operator, "call", _weakref.ref.__call__)  # The first is faster, but needs Python 3.11.
 
 
