@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from itertools import chain, repeat, tee
+from itertools import chain, islice, repeat, tee
 from operator import itemgetter, methodcaller
 from typing import Any
 
@@ -126,7 +126,8 @@ class _Frost:
     def _collect_young(self, states: list[Any]) -> tuple[int, bool]:
         """Returns the number of unreachable objects, and false if a frozen one may be unreachable, too."""
         doomed = {**dict(zip(map(id, states), map(type, states))), **self.doomed}
-        were_young = not set(doomed).difference(map(id, _unfrozen()))
+        # The instance is among the oldest of these, so the scan ends early.
+        were_young = len(list(islice(filter(doomed.__contains__, map(id, _unfrozen((2, 1, 0)))), len(doomed)))) == len(doomed)
         objects, same = tee(_unfrozen())
         survivors = zip(map(id, objects), map(type, same))  # A new object may get the id of a dead one.
         states.clear()
@@ -199,9 +200,9 @@ def _before_full_collections(function: Callable[[], None]) -> list[Callable[[str
     return [details.__setitem__, functools.partial(setattr, trigger)]
 
 
-def _unfrozen() -> Iterator[Any]:
+def _unfrozen(generations: tuple[int | None, ...] = (None,)) -> Iterator[Any]:
     """The objects that the collector can see. Consume this in C: its references would break a tuple that another thread is building."""
-    return chain.from_iterable(map(gc.get_objects, [None]))
+    return chain.from_iterable(map(gc.get_objects, generations))
 
 
 def _has_input(connection: socket.socket, seconds: float) -> bool:
