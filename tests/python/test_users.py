@@ -35,7 +35,7 @@ def serve():
 def several_users_ask():
     multiprocessing.get_context("fork").Process(target=serve, daemon=True).start()
     for host in ("127.0.0.1", "::ffff:127.0.0.1") if socket.has_dualstack_ipv6() else ("127.0.0.1",):
-        for user, port, kind in ((0, 7000, b"D"), (1001, 7000, b"D"), (1002, 7000, b"X"), (1002, 7001, b"D")):
+        for user, port, kind in ((0, 7000, b"E"), (1001, 7000, b"E"), (1002, 7000, b"X"), (1002, 7001, b"E")):
             with connect(user, host, port) as connection:
                 connection.sendall(b"E\0\0\0\1x")
                 assert connection.recv(1) == kind, (user, host, port)
