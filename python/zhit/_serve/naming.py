@@ -28,7 +28,7 @@ _ALL_MARK, _ALL = 0xFF00_0000_0000_00FF, struct.Struct("=xQ")
 _METHOD_WORDS = 16
 _RAISED_WORDS = 8
 
-# The totals come first: the number of rows, each row's counters, and the rows' names. Python servers skip them.
+# The totals come first: the number of rows, each row's counters, and the rows' names. server.py counts lent calls there.
 _ROWS_MAX = 1024
 _ROW_WORDS = 3
 _NAMES = 1 + _ROWS_MAX * _ROW_WORDS

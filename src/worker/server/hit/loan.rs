@@ -194,10 +194,8 @@ pub struct LentConnection {
     reader: Reader,
     /// The progress of the current request at the last check.
     progress: Option<Progress>,
-    /// Whether the client has closed its connection.
-    has_left: bool,
-    /// Whether the client has at least closed its writing side. The connection is then always readable.
-    has_sent_all: bool,
+    /// What the client has closed. With any of these, the connection is always readable.
+    hangups: PollFlags,
     stop: stops::Watch,
     /// Set if the slot must check immediately, because it does not know what the client has sent.
     must_look: bool,
@@ -281,8 +279,7 @@ impl LentConnection {
             memory,
             lender,
             progress: None,
-            has_left: false,
-            has_sent_all: false,
+            hangups: PollFlags::empty(),
             stop,
             must_look,
             awaits_caller: false,
@@ -293,9 +290,7 @@ impl LentConnection {
     /// worker or died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
         self.must_look = false;
-        let hangups = hangups(&self.connection);
-        self.has_left |= hangups.intersects(!PollFlags::RDHUP);
-        self.has_sent_all |= !hangups.is_empty();
+        self.hangups |= hangups(&self.connection);
         if self.stop.is_stopped(&self.connection) {
             self.lender.on_stop(now);
         }
@@ -323,7 +318,7 @@ impl LentConnection {
                     self.memory.moved()
                 },
                 has_line_ended,
-                has_client_left: self.has_left,
+                has_client_left: self.has_left(),
                 has_unread: has_unread || (may_be_stuck && server.is_stopped()),
                 needs_worker: match word.phase {
                     Phase::Lent => first_request == Some(Ordering::Greater),
@@ -491,8 +486,13 @@ impl LentConnection {
     /// Whether the slot must watch the client's connection for a disconnect, and for what else. That is needed only
     /// during a request; between requests, the server's thread notices a disconnect itself.
     fn interest(&self) -> Option<Interest> {
-        let input = Interest::READ.when(self.lender.awaits_input() && !self.has_sent_all);
-        (self.is_running() && !self.has_left).then_some(input)
+        let input = Interest::READ.when(self.lender.awaits_input() && self.hangups.is_empty());
+        (self.is_running() && !self.has_left()).then_some(input)
+    }
+
+    /// Whether the client has closed its connection, and not only its writing side.
+    fn has_left(&self) -> bool {
+        self.hangups.intersects(!PollFlags::RDHUP)
     }
 
     /// The client's connection.
@@ -531,7 +531,7 @@ impl LentConnection {
     }
 }
 
-/// What the client has closed. `RDHUP` alone means only its writing side.
+/// What the client has closed by now.
 fn hangups(connection: &OwnedFd) -> PollFlags {
     let mut fds = [PollFd::new(connection, PollFlags::RDHUP)];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
