@@ -16,7 +16,7 @@ from support import ROOT, equal, eventually
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 
 BOOKS = """
-import gc, threading, time, zhit.server
+import gc, itertools, threading, time, zhit.server
 
 LOADED, alive, cache, deaths, died_at = [], set(), {}, {}, {}
 WORDS = ['word'] * 2000
@@ -45,8 +45,8 @@ def ring(name, *parts):
     links[0] = links
     return links
 
-def is_frozen():
-    return not any(each is LOADED for each in gc.get_objects())
+def is_frozen():  # It runs no bytecode while the list of objects exists.
+    return id(LOADED) not in set(map(id, itertools.chain.from_iterable(map(gc.get_objects, [None]))))
 
 def spend(seconds):
     end = time.process_time() + seconds
@@ -310,7 +310,7 @@ def test_a_preloaded_heap_is_not_scanned(books):
 # A frozen heap
 
 needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="such a server never freezes its heap")
-LONG_FREEZE = "zhit.server.FREEZE_SECONDS = 600"
+LONG_FREEZE = "zhit.server.FREEZE_SECONDS = zhit.server.LONGEST_PAUSE = 600"
 RING = "cache[0] = ring('ring')"
 
 
@@ -451,6 +451,50 @@ def test_collections_do_not_swallow_the_exception_of_a_signal_handler(books):
         freeze(pool)
         run(pool, "signal.signal(signal.SIGINT, lambda *_: {}['signal'])", source)
         equal(get(pool, "cache"), {"caught": True})
+
+
+TUPLES = """
+import sys
+sys.setswitchinterval(1e-6)
+errors, made = [], []
+def build():
+    while True:
+        try:
+            made[:] = tuple(time.sleep(0.0002) for _ in range(3))
+        except SystemError as error:
+            errors.append(str(error))
+threading.Thread(target=build, daemon=True).start()
+"""
+OWN_HASH = "LOADED.append(type('Meta', (type,), {'__hash__': lambda _: time.sleep(0) or 0})('Odd', (), {})())"
+
+
+@everywhere
+@needs_the_gil
+@pytest.mark.parametrize("setup", ["", OWN_HASH], ids=["plain", "a class with its own hash"])
+def test_scanning_the_heap_does_not_break_a_tuple_that_another_thread_is_building(books, setup):
+    """Python can resize such a tuple only while nothing else refers to it."""
+    with books(LONG_FREEZE, TUPLES, setup) as pool:
+        for _ in range(3):
+            freeze(pool)
+            run(pool, *[CYCLE] * 10, f"gc.collect(); {CYCLE}")
+        equal(get(pool, "errors[:1], bool(made)"), ([], True))
+
+
+@needs_the_gil
+def test_a_due_collection_first_waits_for_the_end_of_a_hit(books):
+    """No deadline runs there, whereas a request may arrive while an idle server collects."""
+    with books(LONG_FREEZE, RING) as pool:
+        freeze(pool)
+        run(pool, "cache.clear(); zhit.server._frost._frozen_at -= 601")
+        equal(get(pool, "alive"), {"ring"})
+        run(pool, CYCLE)
+        equal(get(pool, "alive"), set())
+
+
+def test_a_heap_that_takes_too_long_to_collect_is_not_frozen(books):
+    with books(LONG_FREEZE, "zhit.server.LONGEST_PAUSE = 0") as pool:
+        run(pool, *[CYCLE] * 8)
+        assert not get(pool, "is_frozen()")
 
 
 @everywhere

@@ -9,8 +9,8 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from itertools import chain, islice, repeat, tee
+from collections.abc import Callable, Collection, Iterator
+from itertools import chain, compress, islice, repeat
 from operator import itemgetter, methodcaller
 from typing import Any
 
@@ -20,10 +20,11 @@ from .constants import (
     FREEZE_SECONDS,
     GARBAGE_BYTES,
     GROWTH_SHARE,
-    IN_HIT_FACTOR,
+    LONGEST_PAUSE,
     SIGNAL_SECONDS,
     STATE_OBJECTS,
     USEFUL_COLLECTIONS,
+    WAITING_FACTOR,
 )
 from .cycles import _collect, _paused_collector, _resident_bytes
 from .state import _freeing, _thread_time
@@ -76,11 +77,11 @@ class _Frost:
         self.is_frozen = self.expects_garbage = True
         gc.callbacks.extend(self._callbacks)
 
-    def patience(self, is_in_hit: bool = False) -> float:
+    def patience(self) -> float:
         """Runs the full collection if it is due. Returns how long this thread may then block. Call this if `is_frozen`."""
         if threading.get_ident() != self._thread:
             return SIGNAL_SECONDS
-        if (seconds := self.seconds_left(is_in_hit)) > 0:
+        if (seconds := self.seconds_left()) > 0:
             return min(seconds, SIGNAL_SECONDS)
         self._catch_up()
         return SIGNAL_SECONDS
@@ -90,7 +91,7 @@ class _Frost:
 
         Never call it from `cancelled`: a finalizer may call that, and would then wait for the collection that runs it."""
         while threading.get_ident() == self._thread:
-            seconds = self.patience(is_in_hit=True)
+            seconds = self.patience()
             if not self.is_frozen or _has_input(connection, seconds):
                 return
 
@@ -100,7 +101,7 @@ class _Frost:
         if self.is_frozen:
             found, is_clean = self._collect_young(states)
             has_grown = is_clean and self._has_grown()
-            if is_clean and not has_grown and self.is_frozen and self.seconds_left() > 0:
+            if is_clean and not has_grown and self.is_frozen and self.seconds_left(1) > 0:
                 self.expects_garbage = bool(found)
                 if found:
                     self._uses, self._garbage_at = self._uses + 1, time.monotonic()
@@ -111,14 +112,17 @@ class _Frost:
             self._garbage_at = time.monotonic()
         # Freed memory often stays resident. Raising the limit after garbage has filled it would let the next garbage grow further.
         self._prepare(bool(found) and pause < FREEZE_FACTOR * self._full_seconds, keeps_limit=has_grown and bool(old))
+        if self.is_ready and self._has_unwatched:  # Choosing takes as long as the collection, so `_catch_up` leaves it out.
+            self._has_unwatched = False
+            self._watch.choose()
         return found, True
 
-    def seconds_left(self, is_in_hit: bool = False) -> float:
-        """A collection inside a Hit comes last, because the end of that Hit then needs another."""
-        period = max(FREEZE_SECONDS, FREEZE_FACTOR * self._full_seconds)
-        return self._frozen_at + period * (IN_HIT_FACTOR if is_in_hit else 1) - time.monotonic()
+    def seconds_left(self, factor: float = WAITING_FACTOR) -> float:
+        """The end of a Hit gets the first chance to collect, because no deadline runs there."""
+        return self._frozen_at + factor * max(FREEZE_SECONDS, FREEZE_FACTOR * self._full_seconds) - time.monotonic()
 
     def _catch_up(self) -> None:
+        """A request may arrive meanwhile, and this time then counts towards its deadline."""
         with _freeing, _paused_collector():
             self._collect_all()
             self._prepare(is_busy=False, keeps_limit=False)
@@ -126,18 +130,16 @@ class _Frost:
     def _collect_young(self, states: list[Any]) -> tuple[int, bool]:
         """Returns the number of unreachable objects, and false if a frozen one may be unreachable, too."""
         doomed = {**dict(zip(map(id, states), map(type, states))), **self.doomed}
-        # The instance is among the oldest of these, so the scan ends early.
-        were_young = len(list(islice(filter(doomed.__contains__, map(id, _unfrozen((2, 1, 0)))), len(doomed)))) == len(doomed)
-        objects, same = tee(_unfrozen())
-        survivors = zip(map(id, objects), map(type, same))  # A new object may get the id of a dead one.
+        were_young = len(_unfrozen_classes(doomed)) == len(doomed)
         states.clear()
         self._is_collecting = True
         try:
             found = _collect()
         finally:
             self._is_collecting = False
-        # Frozen garbage may hold the instance, or be the instance.
-        return found, were_young and doomed.items().isdisjoint(survivors) and not self._watch.suspects_garbage()
+        # Frozen garbage may hold the instance, or be the instance. The classes matter because a new object may get the id of a dead one.
+        have_died = were_young and not any(kind in doomed.values() for kind in _unfrozen_classes(doomed))
+        return found, have_died and not self._watch.suspects_garbage()
 
     def _has_grown(self) -> bool:
         """One frozen entry that a cache has evicted may hold all later ones."""
@@ -159,18 +161,16 @@ class _Frost:
         """Decides after a full collection whether the next Hit begins frozen."""
         was_useful, self._uses = self._uses >= USEFUL_COLLECTIONS, 0
         self._failures = 0.0 if was_useful else max(self._failures - 0.1, 0.0)
-        if self._thread and not self.is_ready and (was_useful or is_busy) and self._failures < FAILED_FREEZES:
+        is_worthwhile = (was_useful or is_busy) and self._failures < FAILED_FREEZES and self._full_seconds <= LONGEST_PAUSE
+        if self._thread and not self.is_ready and is_worthwhile:
             self.is_ready = True
-            if self._has_unwatched:  # Choosing takes as long as the collection.
-                self._has_unwatched = False
-                self._watch.choose()
             if not keeps_limit:
                 resident = _resident_bytes() or 0
                 self._resident_limit = resident + max(GARBAGE_BYTES, int(resident * GROWTH_SHARE))
 
     def _thaw(self) -> None:
         was_frozen, self.is_frozen, self.expects_garbage = self.is_frozen, False, False
-        if was_frozen and id(self._marker) in map(id, _unfrozen()):
+        if was_frozen and _unfrozen_classes({id(self._marker)}):
             gc.unfreeze()
 
     def _thaw_for_program(self) -> None:
@@ -200,9 +200,19 @@ def _before_full_collections(function: Callable[[], None]) -> list[Callable[[str
     return [details.__setitem__, functools.partial(setattr, trigger)]
 
 
-def _unfrozen(generations: tuple[int | None, ...] = (None,)) -> Iterator[Any]:
-    """The objects that the collector can see. Consume this in C: its references would break a tuple that another thread is building."""
-    return chain.from_iterable(map(gc.get_objects, generations))
+def _scan(view: Callable[[list[Any]], Iterator[Any]]) -> list[Any]:
+    """Returns what `view` yields for the objects that are not frozen, oldest first. It must be lazy, and run no bytecode.
+
+    One call of C code fills, reads and clears the list, because its references would break a tuple that another thread is building. The
+    list contains its own iterators, so merely dropping it would keep every object alive until the next collection."""
+    objects: list[Any] = []
+    fill, clear = map(objects.extend, map(gc.get_objects, (2, 1, 0))), map(list.clear, [objects])
+    return list(chain(filter(None, fill), view(objects), filter(None, clear)))
+
+
+def _unfrozen_classes(ids: Collection[int]) -> list[type]:
+    """The classes of the objects that have these ids and are not frozen."""
+    return _scan(lambda objects: islice(map(type, compress(objects, map(ids.__contains__, map(id, objects)))), len(ids)))
 
 
 def _has_input(connection: socket.socket, seconds: float) -> bool:

@@ -157,7 +157,7 @@ class _Loan:
         """Gives the connection back instead if a full collection is due, because the next request's deadline may pass during that."""
         if not _frost.is_frozen:
             return self._poll()
-        if (seconds := _frost.seconds_left(is_in_hit=True)) > 0 and (events := self._poll(seconds * 1000)):
+        if (seconds := _frost.seconds_left()) > 0 and (events := self._poll(seconds * 1000)):
             return events
         self.give_back()
         return []

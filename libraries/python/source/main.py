@@ -32,9 +32,9 @@ import time
 import traceback
 from bisect import bisect_left
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum
-from itertools import chain, compress, islice, repeat, starmap, tee
+from itertools import chain, compress, islice, repeat, starmap
 from operator import itemgetter, le, lt, methodcaller, sub
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload

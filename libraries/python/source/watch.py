@@ -11,13 +11,13 @@ import operator
 import sys
 from collections import Counter
 from enum import Enum
-from itertools import compress, repeat, starmap, tee
+from itertools import compress, repeat, starmap
 from operator import le, lt, sub
 from types import ModuleType
 from typing import Any
 
 from .constants import STATE_OBJECTS, WATCHED_OBJECTS
-from .frost import _unfrozen
+from .frost import _scan
 
 _PLAIN_MODULES = ("builtins", "collections", "inspect", "re", "typing", "weakref", "_thread")  # Imports leave thousands of their objects.
 # Each Hit creates or refers to objects of these. The flags of its decimal context claim to be from `abc`.
@@ -38,8 +38,8 @@ class _Watch:
         """Call this after a full collection."""
         if not (ranks := _watchable_kinds()):
             return
-        objects, same = tee(_unfrozen())
-        candidates = list(compress(objects, map(ranks.__contains__, map(type, same))))
+        kinds = set(map(id, ranks))  # A metaclass may have its own `__hash__`.
+        candidates = _scan(lambda objects: compress(objects, map(kinds.__contains__, map(id, map(type, objects)))))
         # The way into a cycle has at least two references. The list and `map` account for two more.
         candidates = list(compress(candidates, list(map((3).__lt__, map(sys.getrefcount, candidates)))))
         candidates = sorted(candidates, key=lambda candidate: ranks[type(candidate)])[:WATCHED_OBJECTS]
@@ -59,7 +59,7 @@ class _Watch:
         parts = list(filter(gc.is_tracked, next(search)))
         held, by_id = Counter(map(id, parts)), dict(zip(map(id, parts), parts))
         del parts
-        keys = by_id.keys() - map(id, _unfrozen())
+        keys = by_id.keys() - _scan(lambda objects: map(id, objects))
         # `by_id` and `map` account for two references.
         outer = map(sub, map(sys.getrefcount, map(by_id.__getitem__, keys)), map(held.__getitem__, keys))
         for key in compress(keys, map(le, outer, repeat(2))):
@@ -79,7 +79,7 @@ class _Watch:
 def _watchable_kinds() -> dict[type, tuple[bool, int]]:
     """Ranks the classes of the unfrozen objects: first those that can be closed, and rare ones before the parts of large structures."""
     try:
-        sizes = Counter(map(type, _unfrozen()))
+        sizes = Counter(_scan(lambda objects: map(type, objects)))
     except TypeError:  # A metaclass has made a class unhashable.
         return {}
     return {kind: (not _can_close(kind), size) for kind, size in sizes.items() if size <= STATE_OBJECTS and _may_own_something(kind)}
