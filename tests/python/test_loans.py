@@ -20,7 +20,7 @@ from zhit._caller import jobs
 pytestmark = pytest.mark.skipif(sys.maxsize < 1 << 32, reason="32-bit servers take no loans")
 
 LIBRARY = """
-import ctypes, os, time, zhit
+import ctypes, os, signal, time, zhit
 from zhit import server
 
 if "WITHOUT_LIBATOMIC" in os.environ:
@@ -38,6 +38,13 @@ def note(name, seconds=0):
 def wait_for(name):
     while not os.path.exists(name):
         time.sleep(0.005)
+
+def exit_at_sigterm():
+    def handler(*_):
+        open("begun", "w").close()
+        wait_for("go")
+        raise SystemExit
+    signal.signal(signal.SIGTERM, handler)
 
 class Library:
     def is_lent(self):
@@ -105,8 +112,8 @@ def test_anything_but_short_messages_continues_through_the_worker(here, lib):
 
 
 @pytest.mark.parametrize("env", [{}, {"WITHOUT_LIBATOMIC": "1"}], ids=["lent", "relayed"])
-def test_logs_metrics_and_reports_count_each_call(here, lib, env):
-    with served(here, lib, "--access-log=access.log", **env) as pool:
+def test_metrics_and_reports_count_each_call(here, lib, env):
+    with served(here, lib, **env) as pool:
         with pool.open() as page:
             equal([page.echo(number) for number in range(3)], [0, 1, 2])
             with raises(KeyError):
@@ -124,12 +131,17 @@ def test_logs_metrics_and_reports_count_each_call(here, lib, env):
     found = eventually("the metrics have the crash", counts)
     equal([found["zhit_method_calls_total", name] for name in ("echo", "fail", "is_lent")], ["3", "1", "1"])
     equal([found["zhit_method_raised_total", name] for name in ("echo", "fail")], ["0", "1"])
-    log = eventually("the log has the crash", lambda: "SIGSEGV" in (text := here.log("access")) and text)
-    lines = [json.loads(line) for line in log.splitlines()]
-    equal([line["method"] for line in lines], ["__init__", "echo", "echo", "echo", "fail", "is_lent", "__init__", "crash"])
-    equal((lines[1]["bytes_in"], lines[1]["bytes_out"], lines[4]["raised"], lines[7]["status"]), (29, 12, "KeyError", "lost"))
     report = eventually("the report exists", lambda: [*here.folder.rglob("*.zhit.txt")])[0].read_text()
     assert "runs request 2" in report and "method crash" in report, report
+
+
+def test_the_access_log_has_a_line_for_each_of_many_quick_calls(here, lib):
+    with served(here, lib, "--access-log=access.log") as pool, raises(zhit.Lost), pool.open() as page:
+        for number in range(300):
+            page.echo(number)
+        page.crash()
+    log = eventually("the log has the crash", lambda: "SIGSEGV" in (text := here.log("access")) and text)
+    equal([json.loads(line).get("method") for line in log.splitlines()], ["__init__", *["echo"] * 300, "crash"])
 
 
 @pytest.mark.parametrize("how", ["cancel", "leave"])
@@ -177,6 +189,41 @@ def test_a_job_runs_elsewhere_if_the_server_of_an_idle_hit_has_died(lib):
             wait_for_end(pid)
             executor.submit(eval, f"__import__('library').note({number})", {"padding": bytes(size)}).result(PATIENCE)
     equal([line.split()[0] for line in Path("ledger").read_text().splitlines()], ["0", "1"])
+
+
+@pytest.mark.usefixtures("lasting_hits")
+def test_a_job_runs_elsewhere_if_a_signal_handler_ends_the_server_of_an_idle_hit(lib):
+    with zhit.Executor(1, initializer=lib.exit_at_sigterm) as executor:
+        os.kill(pid := with_idle_hit(executor, lib), signal.SIGTERM)
+        eventually("the handler runs", Path("begun").exists)
+        [(_, link)] = executor._Executor__place._hits.values()
+        asked, job = link().asked, executor.submit(lib.where)
+        eventually("the job is sent", lambda: link().asked > asked and link()._is_last)
+        Path("go").touch()
+        assert job.result(PATIENCE)[0] != pid
+
+
+def test_ctrl_c_while_submit_wakes_an_idle_thread_does_not_lose_that_thread(lib, monkeypatch):
+    def interrupt(frame, event, function):
+        if event == "c_return" and frame.f_code is jobs.Jobs.submit.__code__ and function.__name__ == "pop":
+            raise KeyboardInterrupt
+
+    def is_interrupted():
+        sys.setprofile(interrupt)
+        try:
+            executor.submit(int).result(PATIENCE)
+        except KeyboardInterrupt:
+            return True
+        finally:
+            sys.setprofile(None)
+
+    monkeypatch.setattr(jobs, "IDLE_SECONDS", 0.3)
+    executor = zhit.Executor(1)
+    try:
+        eventually("a thread was idle", is_interrupted)
+        equal(executor.submit(int).result(PATIENCE), 0)
+    finally:
+        executor.terminate_workers()
 
 
 @pytest.mark.usefixtures("lasting_hits")

@@ -116,6 +116,12 @@ impl Journal {
         self.buffer.is_some()
     }
 
+    /// Whether the Hit may bypass the worker. An access log loses lines if a borrower answers quickly, and only
+    /// `zhit.h` gains enough speed to justify that.
+    pub(in crate::worker) const fn allows_loan(&self, is_native: bool) -> bool {
+        !self.is_recording() && (is_native || self.client.is_none())
+    }
+
     /// Records the Hit's client. `server_since` returns when the Hit's server was started, if it has one.
     pub(in crate::worker) fn on_client(
         &mut self,

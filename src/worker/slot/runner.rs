@@ -215,10 +215,10 @@ impl HandlerRunner {
         idle_max: Option<Duration>,
         first_request_within: Option<Duration>,
     ) -> Result<Loan, OwnedFd> {
-        // A recorder must see every byte.
-        let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
+        let journal = self.journal.as_ref();
+        let is_allowed = |server: &ServerConnection| journal.is_none_or(|it| it.allows_loan(server.is_native()));
         let server = match std::mem::take(&mut self.handler) {
-            HitHandler::Server(server) if !is_recording && server.takes_loan() => server,
+            HitHandler::Server(server) if is_allowed(&server) && server.takes_loan() => server,
             handler => {
                 self.handler = handler;
                 return Err(connection);

@@ -183,6 +183,11 @@ impl ServerConnection {
         self.line.stream.write(unsent);
     }
 
+    /// Whether the server uses `zhit.h`.
+    pub fn is_native(&self) -> bool {
+        self.line.claim.memory().is_some_and(LoanMemory::is_native)
+    }
+
     /// Whether the server can take a loan over this connection. A sandboxed server never does, because it could falsely
     /// tell its caller that a request did not run.
     pub fn takes_loan(&self) -> bool {
