@@ -151,7 +151,7 @@ class Jobs(PerProcess):
                     return
                 if seconds > 0:
                     self._idle -= 1
-                    if not has_rung and not bell.acquire(blocking=False):
+                    if not (has_rung or bell.acquire(blocking=False)) and bell in self._bells:  # Ctrl-C may interrupt the ringing.
                         self._bells.remove(bell)
                         may_wait = bool(runner.caller)
                 job = self._threads[thread] = self.waiting.popitem(last=False)[1] if self.waiting else None
