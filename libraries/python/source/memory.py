@@ -47,15 +47,15 @@ class _Shared:
         """Takes loans only if no other Hit can hold the GIL. The worker cannot take a connection back from a thread that waits for the GIL
         between two requests, so a missed deadline would end the whole Hit."""
         try:
-            self._bytes = mmap.mmap(file, 0)
+            self.mapping = mmap.mmap(file, 0)
         except OSError:
             return
-        self.words = memoryview(self._bytes).cast("Q")
+        self.words = memoryview(self.mapping).cast("Q")
         self.calls_at = self.words[_CALLS] // 8
         if has_one_slot or not getattr(sys, "_is_gil_enabled", lambda: True)():
             self.load_atomics()
             if self.swap:
-                self.address: int = self._address_of(self.new_word.from_buffer(self._bytes))
+                self.address: int = self._address_of(self.new_word.from_buffer(self.mapping))
                 patched = getattr(sys.modules.get("gevent.monkey"), "saved", {}).get("select", {})
                 self.new_poll: Callable[[], Any] = patched.get("poll") or select.poll  # gevent's would run greenlets between requests.
                 self.takes_loans, self.words[_PYTHON_VERSION] = True, _LOANS
@@ -64,10 +64,10 @@ class _Shared:
         """Adds a call that has bypassed the worker to its method's totals. python/zhit/_serve/naming.py has stored its names."""
         start = (slot_at + _LAST + stamp % _CALLS_KEPT * _CALL_WORDS + 1) * 8
         end = start + _NAME_WORDS * 8
-        name = self._bytes[start:end]
+        name = self.mapping[start:end]
         if name[0] and not name[-1]:  # The last byte marks the request `all`, whose calls the worker counts.
             row = self._rows.get(name) or self._add_row(name)
-            if self._bytes[end]:  # The name of an exception.
+            if self.mapping[end]:  # The name of an exception.
                 self._add(row + 16, 1, _IN_ORDER)
             self._add(row + 8, micros, _IN_ORDER)
             self._add(row, 1, _IN_ORDER)
@@ -79,7 +79,7 @@ class _Shared:
             self._rows[name] = row
         else:
             name = b"(other)"
-        self._bytes[start : start + len(name)] = name
+        self.mapping[start : start + len(name)] = name
         return row
 
 

@@ -13,7 +13,7 @@ import struct
 import time
 
 from zhit import server
-from zhit.server import thread
+from zhit.server import _CALL_WORDS, _CALLS_KEPT, _CLOCK_BOOTTIME, _LAST, _NAME_WORDS, _RUNNING, _SLOT_WORDS, _TOTALS_WORDS, _shared, thread
 
 METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
 _SLOTS_KEPT = 1024  # How many slots' offsets are cached.
@@ -24,41 +24,16 @@ _AUXILIARY = b"\0\1"  # Stands in place of the exception's name, where it reads 
 # In the request `all`, the method's name ends early. Its last word has these bits, and between them the count of returned methods.
 _ALL_MARK, _ALL = 0xFF00_0000_0000_00FF, struct.Struct("=xQ")
 
-# The layout in 64-bit words, with the names that calls.rs uses.
-_METHOD_WORDS = 16
-_RAISED_WORDS = 8
-
-# The totals come first: the number of rows, each row's counters, and the rows' names. server.py counts lent calls there.
-_ROWS_MAX = 1024
-_ROW_WORDS = 3
-_NAMES = 1 + _ROWS_MAX * _ROW_WORDS
-_TOTALS_WORDS = _NAMES + _ROWS_MAX * _METHOD_WORDS
-
-# Each slot's section follows: the stamp before its Hit's first request, the stamp of the running call, and the most recent calls.
-# A call's stamp is that first stamp plus its request number.
-_FIRST = 0
-_RUNNING = 1
-_LAST = 2
-_CALLS_KEPT = 64
-_CALL_WORDS = 1 + _METHOD_WORDS + _RAISED_WORDS  # The stamp, the method's name and the exception's name.
-_SLOT_WORDS = _LAST + _CALLS_KEPT * _CALL_WORDS
+# Each slot's section holds the stamp before its Hit's first request, the stamp of the running call, and the most recent calls.
+# A call's stamp is that first stamp plus its request number. The call holds that stamp, the method's name and the exception's name.
+_CALL_BYTES, _RAISED_AT = _CALL_WORDS * _WORD.size, (1 + _NAME_WORDS) * _WORD.size
 
 # Each slot also has a table for its latest request `all`, as in calls/block.rs: the stamp, the number of rows, the running row and its start.
 # A row has a word that is unused here, its calls and microseconds, and its name.
 _TABLE, _COUNTS, _NEW_ROW = struct.Struct("=4Q"), struct.Struct("=8x2Q"), struct.Struct(f"=24x{METHOD_BYTES}sx")
 _TIMED_MAX = 64
 _TABLE_BYTES = _TABLE.size + _TIMED_MAX * _NEW_ROW.size
-_CLOCK_BOOTTIME = 7
-
-# These words of the memory's first page hold the byte offsets of the totals and of the tables. See src/worker/process/memory.rs.
-_CALLS = 3
-_BLOCKS = 12
-
-# Sizes and offsets in bytes.
-_TOTALS_BYTES = _TOTALS_WORDS * _WORD.size
-_SLOT_BYTES = _SLOT_WORDS * _WORD.size
-_CALL_BYTES = _CALL_WORDS * _WORD.size
-_RAISED_AT = (1 + _METHOD_WORDS) * _WORD.size  # From the start of a call.
+_BLOCKS = 12  # The word of the memory's first page that holds the tables' offset in bytes. See src/worker/process/memory.rs.
 
 
 class Namer:
@@ -229,31 +204,18 @@ def of_this_hit() -> Namer:
         with contextlib.suppress(OSError):  # Otherwise the reply would be delayed until TCP acknowledges the frame with the name.
             connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return _InFrames()
-    section = _section_of(server._memory, connection.slot)
+    section = _section_of(connection.slot) if _shared.words else None
     return _InMemory(*section) if section else Namer()
 
 
-def word_at(file: int, offset: int) -> int:
-    """Reads the shared memory without a system call."""
-    word: int = _WORD.unpack_from(_mapped(file)[0], offset)[0]
-    return word
-
-
 @functools.lru_cache(_SLOTS_KEPT)
-def _section_of(file: int, slot: str) -> tuple[mmap.mmap, int, int, int, int] | None:
-    """Returns the arguments of a slot's `_InMemory`, or None if the memory has no section for it."""
-    (memory, totals_at, tables_at), number = _mapped(file), slot.rpartition("/")[2]
-    at = totals_at + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
+def _section_of(slot: str) -> tuple[mmap.mmap, int, int, int, int] | None:
+    """Returns the arguments of a slot's `_InMemory`, or None if the memory has no section for it.
+
+    Needed by: 0.18.0, which has no tables, and leaves their offset 0."""
+    memory, tables_at, number = _shared.mapping, _shared.words[_BLOCKS], slot.rpartition("/")[2]
+    at = (_shared.calls_at + _TOTALS_WORDS + int(number) * _SLOT_WORDS) * _WORD.size if number.isdecimal() else len(memory)
     if at >= (tables_at or len(memory)):
         return None
     table_at = tables_at and tables_at + int(number) * _TABLE_BYTES
-    return memory, at + _FIRST * _WORD.size, at + _RUNNING * _WORD.size, at + _LAST * _WORD.size, table_at
-
-
-@functools.cache
-def _mapped(file: int) -> tuple[mmap.mmap, int, int]:
-    """Returns the shared memory, and the offsets of its totals and its tables.
-
-    Needed by: 0.18.0, which has no tables, and leaves their offset 0."""
-    memory = mmap.mmap(file, 0)
-    return memory, _WORD.unpack_from(memory, _CALLS * _WORD.size)[0], _WORD.unpack_from(memory, _BLOCKS * _WORD.size)[0]
+    return memory, at, at + _RUNNING * _WORD.size, at + _LAST * _WORD.size, table_at
