@@ -259,8 +259,8 @@ class _Connection:
 
     def close(self) -> None:
         with self._sending:
-            if self.loan and self.loan.is_open:
-                self.loan.leave()
+            if self.loan:
+                self.loan.close()
         try:  # Every Hit runs this, and `suppress` would double the cost.
             if self._has_finished_loan:
                 self.socket.send(FINISHED, NO_SIGPIPE)

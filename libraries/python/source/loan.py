@@ -35,7 +35,7 @@ class _Loan:
 
     is_open = True
     is_finished = False  # Set if the caller has ended the Hit between two requests.
-    is_cut = False  # Set if the worker has ended the Hit, and expects nothing more on the line.
+    is_cut = False  # Set if the Hit is over, and the worker expects nothing more on the line.
     is_cancelled = False  # Set if the caller has left, or has cancelled the running request.
 
     def __init__(self, line: socket.socket, offer: bytes, rights: list[tuple[int, int, bytes]]) -> None:
@@ -70,7 +70,8 @@ class _Loan:
         if not (events := self._wait()):
             return None
         if len(events) > 1 or events[0][0] != self._file:  # The worker has ended the loan or died, or this server is stopping.
-            self.leave()
+            self.is_cut = self._word & _PHASE != _OFFERED
+            self.close()
             return None
         if self._word & _PHASE == _OFFERED:  # Until now, another server could still get the Hit.
             if not self._step(_IDLE - _OFFERED):
@@ -88,7 +89,7 @@ class _Loan:
         elif self._step(_OVER - _IDLE):
             self.is_finished = True
             self._client.shutdown(socket.SHUT_RDWR)
-            self._close()
+            self.close()
         return None
 
     def send(self, reply: bytes) -> bool:
@@ -139,19 +140,19 @@ class _Loan:
                 self.give_back()
                 return
 
-    def leave(self) -> None:
-        """Ends the loan. An offer is left untouched, so that another server can still get the Hit."""
-        if self._word & _PHASE == _OFFERED:
-            self._close()
-        else:
-            self.give_back()
-
     def give_back(self, unread: bytes = b"") -> None:
         phase = self._word & _PHASE
         if self._step(_GIVEN - phase):
-            self._close()
+            self.close()
             with contextlib.suppress(OSError):  # The worker has died.
                 self._line.sendall(frame(b"L", bytes([phase]) + unread), NO_SIGPIPE)
+
+    def close(self) -> None:
+        """Leaves the phase as it is, so that it still proves which requests never ran. A relayed request would have no such proof."""
+        self.is_open = False
+        if self._client:
+            _sockets.discard(self._client)
+            self._client.close()
 
     def _wait(self) -> list[tuple[int, int]]:
         """Gives the connection back instead if a full collection is due, because the next request's deadline may pass during that."""
@@ -178,11 +179,5 @@ class _Loan:
             return True
         if self._found[0] != word & ~_PHASE | _BACK:
             self.is_cancelled, self.is_cut = True, word & _PHASE != _RUN  # The worker still awaits the reply to a running request.
-        self._close()
+        self.close()
         return False
-
-    def _close(self) -> None:
-        self.is_open = False
-        if self._client:
-            _sockets.discard(self._client)
-            self._client.close()
