@@ -32,7 +32,8 @@ LIES = 900
 LIAR = """
 import os, sys, types, zhit
 from zhit._serve import hosting
-from zhit._serve.session import Session, call_classmethod
+from zhit._serve.broadcasts import call_classmethod
+from zhit._serve.session import Session
 
 def answer(self, *arguments, answer=Session.answer):
     reply = answer(self, *arguments)

@@ -77,8 +77,8 @@ class _Frost:
         self.is_frozen = self.expects_garbage = True
         gc.callbacks.extend(self._callbacks)
 
-    def patience(self) -> float:
-        """Runs the full collection if it is due. Returns how long this thread may then block. Call this if `is_frozen`."""
+    def collect_if_due(self) -> float:
+        """Returns how long this thread may block before the next full collection. Call this if `is_frozen`."""
         if threading.get_ident() != self._thread:
             return SIGNAL_SECONDS
         if (seconds := self.seconds_left()) > 0:
@@ -91,7 +91,7 @@ class _Frost:
 
         Never call it from `cancelled`: a finalizer may call that, and would then wait for the collection that runs it."""
         while threading.get_ident() == self._thread:
-            seconds = self.patience()
+            seconds = self.collect_if_due()
             if not self.is_frozen or _has_input(connection, seconds):
                 return
 

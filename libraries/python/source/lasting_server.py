@@ -94,7 +94,7 @@ class _LastingServer(_Server):
             with contextlib.suppress(threading.BrokenBarrierError):
                 self._all_set_up.wait()
         while not self.is_stopping:
-            seconds = _frost.patience() if _frost.is_frozen else SIGNAL_SECONDS
+            seconds = _frost.collect_if_due() if _frost.is_frozen else SIGNAL_SECONDS
             if connection := self._take_waiting() or self._next_hit(seconds):
                 self._count_idle(-1)
                 if _frost.is_ready:
