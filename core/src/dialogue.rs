@@ -212,7 +212,7 @@ impl Dialogue {
         line: &mut impl Line,
     ) {
         self.phase = Phase::Replying(Request {
-            options: self.introduce(source, line),
+            options: self.introduce(source, timeout, line),
             timeout,
             timeout_at: timeout.map(|timeout| began_at + timeout),
             is_complete: matches!(self.phase, Phase::Resumed { is_complete: true }),
@@ -228,7 +228,7 @@ impl Dialogue {
 
     /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for.
     /// In a lasting Hit, each caller sends its own label.
-    fn introduce(&mut self, source: RequestSource<'_>, line: &impl Line) -> Option<Bytes> {
+    fn introduce(&mut self, source: RequestSource<'_>, timeout: Option<Duration>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {
             return None;
         }
@@ -241,7 +241,7 @@ impl Dialogue {
         let has_options = is_first && line.is_own_process();
         // After a loan, the server already has its options and ignores these. They are needed only if the Hit moves to
         // another server.
-        let options = has_options.then(|| frame::options_of_hit(slot, label));
+        let options = has_options.then(|| frame::options_of_hit(slot, timeout, label));
         let is_new = match &self.label {
             Some(known) => known != label,
             None => !has_options && !label.is_empty(),

@@ -1,6 +1,7 @@
 //! Reads and writes the frames of plain sockets. Pure. docs/sockets.md describes them.
 
 use std::cmp::Ordering;
+use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
@@ -359,11 +360,12 @@ pub fn options(text: &str) -> Bytes {
     frame(OPTIONS, &[], text)
 }
 
-/// Encodes the `H` frame for a server, with the Hit's slot and the caller's label.
-pub fn options_of_hit(slot: SlotId, label: &str) -> Bytes {
+/// Encodes the `H` frame for a server, with the Hit's slot, the first request's time limit and the caller's label.
+pub fn options_of_hit(slot: SlotId, timeout: Option<Duration>, label: &str) -> Bytes {
+    let timeout = timeout.map_or_default(|timeout| format!("\ntimeout={}ms", timeout.as_millis()));
     match label {
-        "" => options(&format!("slot={slot}")),
-        _ => options(&format!("slot={slot}\nlabel={}", without_controls(label))),
+        "" => options(&format!("slot={slot}{timeout}")),
+        _ => options(&format!("slot={slot}{timeout}\nlabel={}", without_controls(label))),
     }
 }
 

@@ -310,7 +310,7 @@ def test_a_preloaded_heap_is_not_scanned(books):
 # A frozen heap
 
 needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="such a server never freezes its heap")
-LONG_FREEZE = "zhit.server.FREEZE_SECONDS = zhit.server.LONGEST_PAUSE = 600"
+LONG_FREEZE = "zhit.server.FREEZE_SECONDS = 600"
 RING = "cache[0] = ring('ring')"
 
 
@@ -491,10 +491,24 @@ def test_a_due_collection_first_waits_for_the_end_of_a_hit(books):
         equal(get(pool, "alive"), set())
 
 
-def test_a_heap_that_takes_too_long_to_collect_is_not_frozen(books):
-    with books(LONG_FREEZE, "zhit.server.LONGEST_PAUSE = 0") as pool:
-        run(pool, *[CYCLE] * 8)
-        assert not get(pool, "is_frozen()")
+# Each full collection seems to take ten seconds, without any waiting.
+SLOW_COLLECTIONS = """
+spent, collect = [0], zhit.server._collect
+zhit.server._thread_time = lambda: spent[0]
+zhit.server._collect = lambda: (spent.__setitem__(0, spent[0] + 10), collect())[1]
+"""
+
+
+@pytest.mark.modes("program", "children")
+@needs_the_gil
+@pytest.mark.parametrize("options", [{}, {"access_log": "access.log"}], ids=["lent", "relayed"])
+def test_a_server_freezes_only_while_its_callers_can_wait_for_a_full_collection(books, options):
+    with books(LONG_FREEZE, SLOW_COLLECTIONS, timeout=101, **options) as pool:
+        freeze(pool)
+        run(pool.options(timeout=99), f"gc.collect(); {CYCLE}")
+        for _ in range(8):
+            run(pool, CYCLE)
+            assert not get(pool, "is_frozen()")
 
 
 @everywhere

@@ -38,6 +38,7 @@ class _Connection:
 
     slot = "Hit"  # The name for its thread.
     label = ""  # The label that the caller gave its Hit.
+    timeout = float("inf")  # The seconds that the worker allows for the first request.
     is_ending = False  # Set when the server is shutting down.
     _scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
     _has_left = False  # Unlike `_has_ended`: a client that has finished sending may still be waiting for its reply.
@@ -88,6 +89,8 @@ class _Connection:
     def take_options(self, options: dict[str, str]) -> None:
         self.slot, self.label = options.get("slot", self.slot), options.get("label", "")
         self._must_announce = options.get("announce") == "1"
+        if (timeout := options.get("timeout", "")).endswith("ms") and timeout[:-2].isdecimal():
+            self.timeout = float(timeout[:-2]) / 1000
 
     def has_input(self) -> bool:
         """Waits for the first byte, and leaves it in the socket. Returns false if the stream ends instead."""

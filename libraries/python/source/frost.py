@@ -20,7 +20,7 @@ from .constants import (
     FREEZE_SECONDS,
     GARBAGE_BYTES,
     GROWTH_SHARE,
-    LONGEST_PAUSE,
+    PAUSE_SHARE,
     SIGNAL_SECONDS,
     STATE_OBJECTS,
     USEFUL_COLLECTIONS,
@@ -48,6 +48,7 @@ class _Frost:
         self._has_unwatched = True  # Whether there may be objects that `_watch` has not considered.
         self._callbacks = _before_full_collections(self._thaw_for_program)
         self._full_seconds = 0.0  # The CPU time of the last full collection, which a blocked finalizer cannot inflate.
+        self._longest_pause = float("inf")  # What the most impatient caller so far can afford.
         self._frozen_at = self._garbage_at = float("-inf")
         self._uses = 0  # The full collections that this freeze has saved.
         self._failures = 0.0  # How many freezes in a row have saved too few. It fades with each full collection.
@@ -64,9 +65,14 @@ class _Frost:
         if self.is_frozen:
             self._catch_up()
 
-    def freeze(self) -> None:
-        """Call this before a Hit creates its objects, if `is_ready`."""
-        self.is_ready = False
+    def begin_hit(self, timeout: float) -> None:
+        """Call this before a Hit creates its objects, if `is_ready` or `is_frozen`. `timeout` is the seconds that its calls may take."""
+        self._longest_pause = min(self._longest_pause, timeout * PAUSE_SHARE)
+        was_ready, self.is_ready = self.is_ready, False
+        if was_ready and self._full_seconds <= self._longest_pause:
+            self._freeze()
+
+    def _freeze(self) -> None:
         if gc.get_freeze_count() >= STATE_OBJECTS:  # The program or `preload` has frozen them. Python 3.12 freezes a few by itself.
             self._thread = 0
             return
@@ -161,7 +167,7 @@ class _Frost:
         """Decides after a full collection whether the next Hit begins frozen."""
         was_useful, self._uses = self._uses >= USEFUL_COLLECTIONS, 0
         self._failures = 0.0 if was_useful else max(self._failures - 0.1, 0.0)
-        is_worthwhile = (was_useful or is_busy) and self._failures < FAILED_FREEZES and self._full_seconds <= LONGEST_PAUSE
+        is_worthwhile = (was_useful or is_busy) and self._failures < FAILED_FREEZES and self._full_seconds <= self._longest_pause
         if self._thread and not self.is_ready and is_worthwhile:
             self.is_ready = True
             if not keeps_limit:

@@ -97,8 +97,8 @@ class _LastingServer(_Server):
             seconds = _frost.collect_if_due() if _frost.is_frozen else SIGNAL_SECONDS
             if connection := self._take_waiting() or self._next_hit(seconds):
                 self._count_idle(-1)
-                if _frost.is_ready:
-                    _frost.freeze()
+                if _frost.is_ready or _frost.is_frozen:
+                    _frost.begin_hit(connection.timeout)
                 self._serve_hit(connection, _Hit(self.library, open, resource), named)
 
     def _serve_hit(self, connection: _Connection, hit: _Hit, named: threading.Thread | None) -> None:

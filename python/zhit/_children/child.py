@@ -107,7 +107,7 @@ class Child:
     def accepts(self, lease: Lease) -> bool:
         """Checks that the server has not died or retired since its last Hit, which would otherwise fail the next one."""
         try:
-            return self._stays(_frame(BEGIN, lease.label.encode()), max(self._grace, EXIT_SECONDS))
+            return self._stays(_frame(BEGIN, f"{lease.timeout} {lease.label}".encode()), max(self._grace, EXIT_SECONDS))
         except Gone:
             self.process.kill()
             return False

@@ -138,7 +138,7 @@ def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: byt
 
 def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
     server.thread.connection = connection
-    run = server._contexts.new_runner()
+    run, timeout = server._contexts.new_runner(), ""
     try:
         for kind, payload in frames:
             if kind == QUIT:
@@ -146,12 +146,12 @@ def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> No
             if kind in (BEGIN, END):
                 run(hit.end)
                 run = server._contexts.new_runner()
-                connection.label = payload.decode()
+                timeout, _, connection.label = payload.decode().partition(" ")
                 # Retire only after a request, because `setup` may retire every server.
                 connection.send(RETIRED if connection.request and hosting.has_retired() else READY)
             elif kind in b"DE":
-                if server._frost.is_ready and not hit.states:
-                    server._frost.freeze()
+                if not hit.states:
+                    server._frost.begin_hit(float(timeout or "inf"))
                 connection.begin_request()
                 run(_answer, connection, hit, kind, payload, frames)
                 connection.is_answering = False

@@ -243,7 +243,7 @@ impl LentConnection {
         let (memory, word) = memory.begin_loan(terms.slot.number);
         // The thread may answer the first request as soon as it is sent.
         let reader = Reader::new(now, &memory, word);
-        let options = frame::options_of_hit(terms.slot, terms.label);
+        let options = frame::options_of_hit(terms.slot, terms.timeout, terms.label);
         let lent = frame::lent(terms.slot.number, word.into());
         // If the first request is a single short frame, send the thread a copy. The thread removes the original from
         // the connection only when it begins the request, so until then another server can still take over.
