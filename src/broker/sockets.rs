@@ -238,6 +238,13 @@ impl Sockets {
         let mut hosts = layout.remotes();
         let silence_max = self.silence_max * period_factor(hosts.len().saturating_sub(1));
         let here = hosts.get(me);
+        if let (Some(public), Some(here), Some(key)) = (&mut self.public, here, self.context.public_key())
+            && public.remote.keys.contains(&key)
+            && here.keys.contains(&key)
+        {
+            // The socket uses only its own key. Closing it for another would cut the connection of the running reload.
+            public.remote.keys.clone_from(&here.keys);
+        }
         if here != self.public.as_ref().map(|public| &public.remote) {
             // This closes the old socket, and the other hosts reconnect.
             self.public = None;

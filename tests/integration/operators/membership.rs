@@ -8,7 +8,7 @@ use std::thread;
 
 use rustix::process::Signal;
 use rustls::StreamOwned;
-use support::cluster::{Cluster, addresses};
+use support::cluster::{Cluster, addresses, broker_log};
 use support::host::{Process, eventually};
 use support::site::{Client, Reply, text};
 
@@ -274,6 +274,8 @@ fn a_hosts_listener_keeps_its_key_until_the_layout_lists_the_new_one_but_still_r
     beta.receive(&both);
     let report = alpha.sh(&reload).code(0).text();
     assert!(!report.contains("keeps its old key"), "{report}");
+    let log = broker_log(&beta.host);
+    assert_eq!(log.matches("listening for other hosts").count(), 1, "{log}");
     listeners[0].wait_for_stderr(&format!("key is now {new}"));
     assert_eq!(text(connect(&beta, "far.sock").ask(b"x")), "x");
     for listener in listeners {
