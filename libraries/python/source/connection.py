@@ -197,7 +197,7 @@ class _Connection:
             self._has_left = True
 
     def _end_loan(self) -> bool:
-        """Returns whether a frame may now take the socket. Between two requests, nobody would read it."""
+        """Returns whether a frame may now take the socket. Between two requests, the worker would not read it."""
         with self._sending:
             if loan := self.loan:
                 if loan.is_open and loan.is_running():

@@ -48,7 +48,7 @@ class _Frost:
         self._has_unwatched = True  # Whether there may be objects that `_watch` has not considered.
         self._callbacks = _before_full_collections(self._thaw_for_program)
         self._full_seconds = 0.0  # The CPU time of the last full collection, which a blocked finalizer cannot inflate.
-        self._longest_pause = float("inf")  # What the most impatient caller so far can afford.
+        self._longest_pause = float("inf")  # In seconds: a share of the shortest timeout so far.
         self._frozen_at = self._garbage_at = float("-inf")
         self._uses = 0  # The full collections that this freeze has saved.
         self._failures = 0.0  # How many freezes in a row have saved too few. It fades with each full collection.
