@@ -34,7 +34,7 @@ jobs:
       # Tests that switch users or create namespaces need root and its capabilities. --init reaps orphaned processes.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # The upgrade tests build the previous release.
           persist-credentials: false
@@ -46,7 +46,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: |
             /usr/local/cargo/registry

@@ -21,7 +21,7 @@ jobs:
     # The keys in .ci/passed include the compiler's version, so this must be the very Rust that ran .ci/release, patch release included.
     container: rust:1.100.1-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Let root use the runner's checkout
@@ -53,7 +53,7 @@ jobs:
       image: rust:1.100.1-bookworm
       options: --init # Reaps orphaned processes.
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/download-artifact@v8
@@ -63,7 +63,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: apt-get update && apt-get install -y --no-install-recommends cmake composer default-jdk-headless php-zip python3-venv
@@ -141,7 +141,7 @@ jobs:
       - uses: actions/download-artifact@v8
         with:
           name: dist
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm publish ./zhit-*.tgz
