@@ -1,5 +1,6 @@
 //! Checks that the repository is consistent: man pages, completions, links, and the layering of modules.
 
+mod changelog;
 mod description;
 mod generated;
 mod links;
