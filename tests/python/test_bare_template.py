@@ -178,6 +178,28 @@ def start():
     wait_for_end(unmarked)
 
 
+@pytest.mark.modes("program", "python39", "python314")
+@pytest.mark.parametrize(("module", "children"), [("multiprocessing", 0), ("multiprocessing.pool", 1)])
+def test_exit_handlers_keep_their_order_with_that_of_multiprocessing(site, module, children):
+    """As in a new interpreter, multiprocessing ends its children first, unless the program has imported its handler before adding one."""
+    source = f"""
+import atexit, {module}, pathlib, signal, time
+atexit.register(lambda: pathlib.Path("children").write_text(str(len(multiprocessing.active_children()))))
+class Library:
+    def start(self):
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # The child outlives the signal that stops its server.
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(1000,), daemon=True)
+        child.start()
+        child._popen.terminate = child.kill
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+"""
+    site.write("library.py", source)
+    user = User(site, "'library:Library', processes=1")
+    equal(user("call(pool, 'start')"), None)
+    user("pool.close()")
+    equal((site.folder / "children").read_text(), str(children))
+
+
 # Each program leaves "saved" in the file {name} when its server exits. The logger keeps `thing` in a cycle that the template made.
 KEEP = "\nimport logging; logging.root.thing = thing"
 SAVE = "import os\ndef save(*_, write=os.write, file=os.open('{name}', os.O_WRONLY | os.O_CREAT)): write(file, b'saved')\n"

@@ -5,8 +5,10 @@ template leaves no object frozen, and a process that cannot keep this promise de
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import multiprocessing.resource_tracker  # Every server needs it, for _serve/shared_memory.py.
+import multiprocessing.util
 import os
 import stat
 import sys
@@ -28,6 +30,7 @@ _HOOKS = ("_distutils_hack", "_virtualenv", "__editable__", "apport_python_hook"
 _SITECUSTOMIZE_OF_DEBIAN = b"try: import apport_python_hook except ImportError: pass else: apport_python_hook.install()"
 _CUSTOMIZERS = ("sitecustomize", "usercustomize")
 _SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's orphans by the first.
+_IMPORTED_EARLY = frozenset(sys.modules)
 
 
 def fork_copies() -> QuickExit | None:
@@ -59,6 +62,15 @@ def fork_copies() -> QuickExit | None:
     _renew_modules()
     server._crashes.hold(server._find_memory())
     return own_exit
+
+
+def restore_exit_order() -> None:
+    """Call this after loading the user's code. multiprocessing must end its children before that code's exit handlers remove their files.
+
+    Its handler is registered when `util` is imported, as all its other parts do, so it keeps its place if that code has imported one."""
+    if not any(name.startswith("multiprocessing.") for name in sys.modules.keys() - _IMPORTED_EARLY):
+        atexit.unregister(handler := vars(multiprocessing.util)["_exit_function"])
+        atexit.register(handler)
 
 
 def _is_socket(descriptor: int) -> bool:
