@@ -3,7 +3,7 @@
 //! under `omitted` in their final JSON object.
 //!
 //! A command adds only what bears on its job. Hosts without workers, `--except` and pools that differ between hosts are
-//! normal, and cause no entry unless the user asked for them by name.
+//! normal, and cause no entry unless the user asked for them by name, or the command found no worker at all.
 
 mod layouts;
 

@@ -24,6 +24,8 @@ pub(super) struct ReloadArgs {
     #[arg(value_name = "HOST", value_parser = Name::read)]
     hosts: Vec<String>,
     /// Reload all hosts in turn, waiting for each host's trials to end
+    ///
+    /// The exit code is 3 if none of them has a worker, unless you add --layout-only.
     #[arg(long, conflicts_with = "hosts")]
     pub(super) all: bool,
     /// With --all: skip this host, for example because it is down (repeatable)

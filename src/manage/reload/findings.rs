@@ -221,9 +221,11 @@ impl<'a> Findings<'a> {
     /// Called if the reload has reached all these hosts, because until then another one may still have a worker.
     pub(super) fn on_all_reloaded(&mut self, hosts: &[String]) {
         let mut idle = Omitted::default();
+        let has_no_worker = self.without_worker == hosts;
+        let is_rollout = self.reload.hosts.is_none() && !self.reload.is_layout_only;
         match self.options.pool.as_deref() {
-            Some(pool) if self.without_worker == hosts => idle.add_pool_without_worker(pool, hosts),
-            pool if self.reload.names_hosts => {
+            Some(pool) if has_no_worker => idle.add_pool_without_worker(pool, hosts),
+            pool if self.reload.names_hosts || (is_rollout && has_no_worker) => {
                 idle.add_hosts_without_worker("no handler was reloaded", &self.without_worker, pool);
             }
             _ => {}

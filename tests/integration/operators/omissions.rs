@@ -197,6 +197,24 @@ fn a_host_without_workers_is_left_out_only_if_the_command_names_it() {
     site.stop();
 }
 
+/// Brokers outlive workers that fail to start, and reloading them ships no release.
+#[test(wide("CPU time"))]
+fn a_rollout_that_finds_no_worker_fails() {
+    let mut site = Site::start();
+    for (index, code, omitted) in [(0, 0, ""), (1, 3, "host alpha, host beta, host gamma")] {
+        let host = &mut site.machines[index].host;
+        host.take_worker().end_by(Signal::TERM).code(0);
+        host.wait_for("the worker's exit", |pong| pong.workers.is_empty());
+        let ended = site.on("ann").sh("zhit reload --all --json").code(code);
+        assert_eq!(entries_of(&ended), omitted);
+    }
+    // Keys and guests need no worker, and neither does a host that only runs listeners.
+    for flags in ["--all --no-strict", "--all --layout-only --strict", "--strict"] {
+        site.on("gamma").sh(&format!("zhit reload {flags}")).code(0);
+    }
+    site.stop();
+}
+
 #[test(wide("CPU time"))]
 fn a_layout_that_lacks_a_host_or_that_nobody_reads_is_named() {
     let site = Site::start();
