@@ -48,7 +48,7 @@ size_t drop_cache(const std::string &prefix) {
         }
     }
     size_t dropped = cache.size() - kept.size();
-    cache = kept;
+    cache = std::move(kept);
     std::ofstream(own_file("dropped")) << prefix; /* lets the tests check the effect without zhit */
     return dropped;
 }

@@ -91,7 +91,7 @@ struct File {
 };
 
 struct Flushing {
-    // NOLINTNEXTLINE(bugprone-exception-escape): the server must survive it.
+    // NOLINTNEXTLINE(bugprone-exception-escape,bugprone-unsafe-to-allow-exceptions): the server must survive it.
     ~Flushing() noexcept(false) {
         throw std::out_of_range("no room");
     }
