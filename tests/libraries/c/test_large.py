@@ -45,13 +45,21 @@ static void views(zhit_call *call) {
     for (int i = 0; i < 3; i++) zhit_return_view(call, "bytes", memset(bytes[i], 'a', 1), 1);
 }
 
+/* Ends with the CPU seconds that its views took. */
+static void many_views(zhit_call *call) {
+    for (int i = 0; i < 10000; i++) zhit_alloc(call, 4096);
+    clock_t start = clock();
+    for (int i = 0; i < 20000; i++) zhit_return_view(call, "bytes", "a", 1);
+    zhit_return_double(call, (double)(clock() - start) / CLOCKS_PER_SEC);
+}
+
 static void around(zhit_call *call) {
     zhit_run(call);
-    for (int i = 0; i < 3; i++) *bytes[i] = 'b';
+    for (int i = 0; i < 3 && bytes[i]; i++) *bytes[i] = 'b';
 }
 
 int main(void) {
-    static const zhit_method methods[] = {{"views()", views}, {NULL, NULL}};
+    static const zhit_method methods[] = {{"views()", views}, {"many_views()", many_views}, {NULL, NULL}};
     zhit_methods options = {.size = sizeof options, .methods = methods, .around = around};
     return zhit_serve_methods(&options, NULL);
 }
@@ -131,6 +139,14 @@ def test_other_servers_send_a_borrowed_view_without_a_copy(site, program, slots,
 def test_a_server_in_c_copies_only_the_views_that_another_slot_could_change(site):
     site.worker("--slots", "2", "--server", "--", fixtures.c(VIEWS_C, "-pthread", *fixtures.PEDANTIC, name="views.c"))
     assert zhit.Pool(address=site.listener("--wait", "30s")).call("views") == [b"a", b"b", b"b"]
+
+
+@pytest.mark.needs("cc")
+def test_small_views_do_not_each_search_all_of_the_calls_memory(site):
+    site.worker("--slots", "2", "--server", "--", fixtures.c(VIEWS_C, "-pthread", *fixtures.PEDANTIC, name="views.c"))
+    *views, seconds = zhit.Pool(address=site.listener("--wait", "30s")).call("many_views")
+    assert views == [b"a"] * 20000
+    assert seconds < 0.25  # A full search for each view visits 200 million blocks.
 
 
 @pytest.mark.needs("cc")

@@ -5,6 +5,9 @@
 #define ZHITM_KEPT_ 65536   /* a larger buffer is freed after its call */
 #define ZHITM_SMALL_ 4096   /* a larger allocation has its own block */
 
+#define ZHITM_SEARCHED_BLOCKS_ 16 /* even the search for a tiny view visits this many of the newest blocks */
+#define ZHITM_ITEMS_PER_STEP_ 256 /* copying this many items takes about as long as visiting one more */
+
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_HWADDRESS__) || defined(__SANITIZE_THREAD__)
 #define ZHITM_SANITIZED_
 #elif defined(__has_feature)
@@ -89,10 +92,15 @@ static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
     return arena->unused - size;
 }
 
-static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *pointer) {
+/**
+ * Whether a view of `count` items is known to lie in the arena, which spares a copy. It gives up after about the time
+ * that the copy would take, because a result with many views would otherwise take quadratic time.
+ */
+static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *pointer, size_t count) {
+    size_t steps = ZHITM_SEARCHED_BLOCKS_ + count / ZHITM_ITEMS_PER_STEP_;
     const zhitm_block_ *block = arena->blocks;
     while (block && (uintptr_t)pointer - (uintptr_t)block->memory >= block->size) {
-        block = block->next;
+        block = --steps > 0 ? block->next : NULL;
     }
     return block != NULL;
 }

@@ -84,7 +84,7 @@ template <class T, class Item> struct view_value : traits {
     template <class How> static void write(zhit_call *call, T items) {
         bool is_lent = std::is_same_v<typename How::owner, borrowed_t> && !call->has_temporaries;
         bool lasts = items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
-                     (is_lent || zhitm_is_in_arena_(&call->page->arena, items.data()));
+                     (is_lent || zhitm_is_in_arena_(&call->page->arena, items.data(), items.size()));
         lasts ? zhit_return_view(call, raw<Item>::name, items.data(), items.size())
               : raw<Item>::copy(call, items.data(), items.size());
     }
