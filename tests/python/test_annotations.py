@@ -9,6 +9,7 @@ import functools
 import json
 import math
 import sys
+import sysconfig
 import typing
 from collections.abc import Iterable
 from types import FunctionType, ModuleType
@@ -181,6 +182,12 @@ def test_only_the_doc_strings_of_the_author_are_listed_and_only_on_request():
     docs = {item["name"]: item["doc"] for key in ("methods", "classes", "records", "enums") for item in found[key] if "doc" in item}
     equal(docs, {"sell": "?" + " ".join(["long"] * 5000), "Price": "Price(net) in cents.", "Size": "A size."})
     equal(found["doc"], "A shop.\n\nIt sells:\n    tea")
+
+
+def test_doc_strings_are_listed_while_another_slot_initialises_sysconfig(monkeypatch):
+    """Before Python 3.12, other threads see its variables while they are still empty."""
+    monkeypatch.setattr(sysconfig, "_CONFIG_VARS", {})
+    equal(listed(Documented, "docs")["types"]["doc"], "A shop.\n\nIt sells:\n    tea")
 
 
 SHOP = """

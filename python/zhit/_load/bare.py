@@ -21,6 +21,7 @@ from zhit import server
 from zhit._keeper.peers import BARE_TEMPLATE
 from zhit._keeper.sharing import identity_of, stamp
 from zhit._load import recording
+from zhit._wire.values import STANDARD_LIBRARY
 
 if TYPE_CHECKING:
     from zhit._load.quick_exit import QuickExit
@@ -103,7 +104,7 @@ def _is_foreign(name: str, module: ModuleType) -> bool:
         with contextlib.suppress(OSError), open(file, "rb") as source:
             return b" ".join(word for line in source for word in line.partition(b"#")[0].split()) not in (b"", _SITECUSTOMIZE_OF_DEBIAN)
         return True
-    return not file.startswith(recording.STANDARD_LIBRARY) or "-packages" in file.removeprefix(recording.STANDARD_LIBRARY)
+    return not file.startswith(STANDARD_LIBRARY) or "-packages" in file.removeprefix(STANDARD_LIBRARY)
 
 
 class _Installation:

@@ -37,7 +37,5 @@ def _cleaned(doc: str) -> str:
 
 def _is_standard(module: object) -> bool:
     """Goes by the file, because a user's module may have a standard name."""
-    import sysconfig
-
     path = str(getattr(sys.modules.get(str(module)), "__file__", ""))
-    return module in sys.builtin_module_names or (path.startswith(sysconfig.get_path("stdlib")) and "-packages" not in path)
+    return module in sys.builtin_module_names or (path.startswith(values.STANDARD_LIBRARY) and "-packages" not in path)

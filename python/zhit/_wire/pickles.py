@@ -12,7 +12,6 @@ import io
 import os
 import pickle
 import sys
-import sysconfig
 import weakref
 from collections.abc import Callable, Iterator
 from types import FunctionType, MemberDescriptorType
@@ -618,4 +617,4 @@ def _is_standard(package: str) -> bool:
     if names := getattr(sys, "stdlib_module_names", None):  # Since Python 3.10.
         return package in names
     origin = getattr(importlib.util.find_spec(package), "origin", None) or ""
-    return origin == "built-in" or (origin.startswith(sysconfig.get_path("stdlib")) and "-packages" not in origin)
+    return origin == "built-in" or (origin.startswith(values.STANDARD_LIBRARY) and "-packages" not in origin)

@@ -10,6 +10,7 @@ import functools
 import io
 import json
 import math
+import os
 import sys
 import types
 from collections.abc import Callable, Iterable, Iterator
@@ -18,6 +19,9 @@ from typing import Any, Optional
 from zhit._wire import arrays
 from zhit._wire.classes import exact_name_of, find_class, name_of
 from zhit.client import _importing
+
+# Before Python 3.12, the first use of sysconfig is not thread-safe, so a slot must not ask it for this folder.
+STANDARD_LIBRARY = os.path.join(os.path.dirname(enum.__file__), "")
 
 LINE_BYTES = 64 << 20  # The maximum length of a message's JSON line. Long strings and bytes are sent outside it.
 MESSAGE_BYTES = 2 << 30  # The maximum total size of a message's buffers.
