@@ -235,3 +235,68 @@ impl Writer<'_> {
         self.code.close();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn generated(mut types: Value) -> String {
+        types["language"] = "python".into();
+        let options = Options {
+            package: None,
+            name: "Shop".to_owned(),
+            client: None,
+        };
+        java(&Description::parse(&types).unwrap(), &options).unwrap()
+    }
+
+    #[test]
+    fn a_type_becomes_object_only_beyond_the_limits_of_the_jvm() {
+        let named = |count| Value::from_iter((0..count).map(|index| json!({"name": format!("n{index}")})));
+        for (excess, results) in [(0, ["Row", "Code", "Tuple127<"]), (1, ["Object"; 3])] {
+            let tuple = format!("tuple<{}>", vec!["int"; 127 + excess].join(", "));
+            let code = generated(json!({
+                "methods": [{"name": "a", "result": "Row"}, {"name": "b", "result": "Code"}, {"name": "c", "result": tuple}],
+                "records": [{"name": "Row", "fields": named(127 + excess)}],
+                "enums": [{"name": "Code", "members": named(4090 + excess)}],
+            }));
+            for (method, result) in [" a()", " b()", " c()"].into_iter().zip(results) {
+                let head = code.lines().find(|line| line.contains(method)).unwrap();
+                assert!(head.contains(&format!("default {result}")), "{head}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_declaration_has_its_doc_string() {
+        let code = generated(json!({
+            "methods": [{"name": "f", "doc": "Method.", "result": "text"}],
+            "classes": [{"name": "Größe", "doc": "Class."}],
+            "records": [{"name": "Row", "doc": "Record."}],
+            "enums": [{"name": "Code", "doc": "Enum."}],
+        }));
+        let words = code.split_whitespace().collect::<Vec<_>>().join(" ");
+        for part in [
+            "/** Method. */ default String f()",
+            "/** Method. */ default Zhit.Pending<String> f()",
+            "/** Class. */ interface GrU00f6U00dfe ",
+            "/** Record. */ final class Row ",
+            "/** Enum. */ enum Code ",
+        ] {
+            assert!(words.contains(part), "{part} is not in {code}");
+        }
+    }
+
+    #[test]
+    fn python_gets_lists_and_later_offers_no_generator() {
+        let code = generated(json!({"methods": [
+            {"name": "all", "result": "int64[]"}, {"name": "each", "result": "generator<int64>"},
+        ]}));
+        let planned: Vec<_> = (code.lines().map(str::trim))
+            .filter(|line| line.starts_with("default Zhit.Pending"))
+            .collect();
+        assert_eq!(planned, ["default Zhit.Pending<List<Long>> all() {"]);
+    }
+}

@@ -182,6 +182,7 @@ mod tests {
             Scope::new(["class"]).take_all(names, camel),
             ["class3", "class_", "class2", "aB2", "aB", "x", "x3", "x2"]
         );
+        assert_eq!(Scope::default().take_all(["a-b", "AB"], pascal), ["AB2", "Ab"]);
     }
 
     #[test]

@@ -270,3 +270,38 @@ fn errors(types: &Types) -> Option<String> {
     );
     (!errors.is_empty()).then(|| block(&head, constants) + " as const;")
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_declaration_has_its_doc_string() {
+        let types = json!({
+            "language": "python",
+            "doc": "Server.",
+            "methods": [{"name": "f", "doc": "Method."}],
+            "classes": [{"name": "Cart", "doc": "Class."}],
+            "records": [{"name": "Row", "doc": "Record."}],
+            "enums": [{"name": "Code", "doc": "Enum."}, {"name": "Bits", "doc": "Flags.", "flags": true}],
+        });
+        let options = Options {
+            package: None,
+            name: "Shop".to_owned(),
+            client: None,
+        };
+        let code = typescript(&Description::parse(&types).unwrap(), &options);
+        for part in [
+            "/** Server. */\nexport interface Shop ",
+            "/** Method. */\n  f(",
+            "/** Class. */\nexport interface Cart ",
+            "/** Record. */\nexport interface Row ",
+            "/** Enum. */\nexport type Code ",
+            "/** Flags. */\nexport type Bits ",
+        ] {
+            assert!(code.contains(part), "{part} is not in {code}");
+        }
+    }
+}

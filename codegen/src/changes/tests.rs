@@ -413,3 +413,112 @@ fn a_result_must_still_go_back_as_an_argument() {
         [r#"Point: a result cannot be passed back, because Point lacks its new field "y""#]
     );
 }
+
+#[test]
+fn new_methods_and_types_are_fine_and_so_are_other_defaults_and_doc_strings() {
+    let method = |doc, default| json!({"name": "f", "doc": doc, "parameters": [{"name": "a", "default": default}]});
+    let old = json!({"language": "c", "methods": [method("Old.", 1)]});
+    let new = json!({"language": "c", "methods": [method("New.", 2), {"name": "g"}], "classes": [{"name": "Page"}]});
+    assert_eq!(changes(&old, &new), [""; 0]);
+}
+
+#[test]
+fn a_changed_type_breaks_only_the_direction_in_which_a_value_no_longer_fits() {
+    let fields = json!([{"name": "x", "type": "int"}]);
+    let declarations = json!({
+        "classes": [{"name": "Node"}, {"name": "Leaf", "bases": ["Node"]}],
+        "records": [
+            {"name": "Plain", "fields": fields},
+            {"name": "Data", "fields": fields, "marker": "dataclass", "class": "a:Data"},
+        ],
+    });
+    for (old, new, expected) in [
+        ("c 0..9", "c 0..5", "take"),
+        ("c int", "c float", "take give"),
+        ("c int64", "c double", "take give"),
+        ("python int64", "python double", "give"),
+        ("c uint8[]", "c int[]", "take give"),
+        ("c int[]", "c int?[]", "take give"),
+        ("c tuple<int, int>", "c tuple<int>", "take give"),
+        ("python dict<int, text>", "python dict<text, text>", "take give"),
+        ("c Node", "c Leaf", "take"),
+        ("c Leaf", "c Node", "give"),
+        // A `TypedDict` gains a `NotRequired` key.
+        ("python Plain", "python map<any>", ""),
+        ("python Data", "python map<any>", "take give"),
+        ("python datetime", "c datetime", "take"),
+        ("c timedelta", "python timedelta", "take"),
+    ] {
+        let [before, after] = [old, new].map(|side| {
+            let (language, kind) = side.split_once(' ').unwrap();
+            passing(language, kind, &declarations)
+        });
+        let found = changes(&before, &after);
+        let subjects: Vec<_> = found.iter().filter_map(|one| one.split(':').next()).collect();
+        assert_eq!(subjects.join(" "), expected, "{old} to {new}: {found:?}");
+    }
+}
+
+#[test]
+fn a_field_is_compared_as_its_receiver_reads_it() {
+    let field = |name, kind| json!({"name": name, "type": kind});
+    let first = field("page_sizes", "int[]");
+    let table = [
+        (
+            "c",
+            json!([field("pageSizes", "int[]")]),
+            r#""page_sizes" in the result of give is gone"#,
+        ),
+        (
+            "c",
+            json!([field("page_sizes", "int64[]")]),
+            "in the result of give changed from int[] to int64[]",
+        ),
+        (
+            "c",
+            json!([field("page_sizes", "int[n]"), field("n", "int?")]),
+            r#"the length of "page_sizes" must now match "n""#,
+        ),
+        (
+            "c",
+            json!([first, {"name": "title", "type": "text?", "accepts": "text"}]),
+            r#""title" in an argument of take has no default"#,
+        ),
+        (
+            "python",
+            json!([first, field("title", "text?")]),
+            "is required, like every field of a dataclass",
+        ),
+    ];
+    for (language, fields, expected) in table {
+        let marker = if language == "python" { "dataclass" } else { "" };
+        let [old, new] = [json!([first]), fields].map(|fields| {
+            let record = json!({"name": "R", "fields": fields, "marker": marker, "class": "a:R"});
+            passing(language, "R", &json!({"records": [record]}))
+        });
+        let found = changes(&old, &new);
+        assert!(matches!(&found[..], [one] if one.contains(expected)), "{found:?}");
+    }
+}
+
+#[test]
+fn c_may_rename_its_flags_but_not_add_bits_to_a_single_one() {
+    let types = |name: &str, number: i64| {
+        let listed = json!({"name": name, "members": [{"name": "A", "value": number}], "flags": true});
+        passing("c", name, &json!({"enums": [listed]}))
+    };
+    assert_eq!(changes(&types("E", 1), &types("F", 1)), [""; 0]);
+    assert_eq!(changes(&types("E", 1), &types("E", 3)).len(), 2);
+}
+
+#[test]
+fn a_result_may_not_have_a_class_that_old_callers_know_as_unrelated() {
+    let types = |bases: &[&str]| {
+        let classes = json!([{"name": "Node"}, {"name": "Leaf", "bases": bases}]);
+        passing("c", "Node", &json!({"classes": classes}))
+    };
+    assert_eq!(
+        changes(&types(&[]), &types(&["Node"])),
+        ["give: the result can be a Leaf, which did not derive from Node"]
+    );
+}

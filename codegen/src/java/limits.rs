@@ -184,7 +184,12 @@ mod tests {
         let taking = |count, kind| json!([{"name": "f", "parameters": named(count, kind)}]);
         assert_eq!(checked(&taking(253, "text"), 0), Ok(()));
         let pairs = (0..12).fold("int".to_owned(), |part, _| format!("tuple<{part}, {part}>"));
+        let with_more = json!([{"name": "f", "parameters": named(253, "text"), "more": true}]);
+        let optional = (0..=MAX_PARAMETERS).map(|index| json!({"name": format!("n{index}"), "optional": true}));
+        let with_options = json!([{"name": "f", "parameters": optional.collect::<Vec<_>>()}]);
         for (result, part) in [
+            (checked(&with_more, 0), "has room for 252"),
+            (checked(&with_options, 0), "more than 2000 parameters"),
             (
                 checked(&taking(254, "text"), 0),
                 "\"f\": its required parameters take 254 slots",
