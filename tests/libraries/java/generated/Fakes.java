@@ -17,6 +17,7 @@ final class Fakes {
                 return List.of(new Span(0, count))::iterator;
             }
         };
+        Checks.equal(shop.join("a"), "anull[]");
         Checks.equal(shop.join("a", new Zhit.Control()), "anull[]");
         Checks.equal(shop.join("a", new Shop.JoinOptions().b("b").more(1), new Zhit.Control()), "ab[1]");
         try (var spans = shop.spans(2)) {
@@ -26,6 +27,8 @@ final class Fakes {
         Checks.equal(Shop.later(shop, later -> later.join(later.join("a"), new Shop.JoinOptions().b(later.join("b")))).get(),
                 "anull[]bnull[][]");
         aFakeRunsABlockAsAServerWould();
+        aFakeSharesNoValues();
+        aFakeReportsProgress();
         Shop.LaterShop own = new Shop.LaterShop() { };
         Checks.fails(UnsupportedOperationException.class, "cannot call total", own::total);
     }
@@ -69,5 +72,54 @@ final class Fakes {
         Checks.equal(results.get(0).get(), 4L);
         Checks.fails(IllegalStateException.class, "has failed", results.get(1)::get);
         Checks.fails(IllegalStateException.class, "did not run", results.get(2)::get);
+    }
+
+    private static void aFakeSharesNoValues() throws IOException {
+        List<Shop.Tree> own = new ArrayList<>(List.of(new Shop.Tree(null)));
+        Shop fake = new Shop() {
+            @Override
+            public List<Tree> trees(List<Tree> trees) {
+                trees.clear();
+                return own;
+            }
+
+            @Override
+            public void tidy() {
+                own.clear();
+            }
+
+            @Override
+            public String show(Object value) {
+                return "first " + ((byte[]) value)[0];
+            }
+        };
+        Checks.fails(IllegalStateException.class, "stop", () -> Shop.later(fake, shop -> {
+            shop.tidy();
+            throw new IllegalStateException("stop");
+        }));
+        Checks.equal(own.size(), 1);
+        List<Zhit.Pending<?>> results = Shop.later(fake, shop -> {
+            byte[] bytes = {1};
+            var shown = shop.show(bytes);
+            bytes[0] = 2;
+            var trees = shop.trees(List.of());
+            shop.trees(trees);
+            shop.tidy();
+            return List.of(shown, trees);
+        });
+        Checks.equal(List.of(results.get(0).get(), results.get(1).get()), List.of("first 1", List.of(new Shop.Tree(null))));
+    }
+
+    private static void aFakeReportsProgress() throws IOException {
+        Shop fake = new Shop() {
+            @Override
+            public String join(String a, JoinOptions options, Zhit.Control control) throws IOException {
+                control.report(1, 2, a);
+                return a;
+            }
+        };
+        List<String> reports = new ArrayList<>();
+        fake.join("half", new Zhit.Control().onProgress((done, total, text) -> reports.add(text)));
+        Checks.equal(reports, List.of("half"));
     }
 }

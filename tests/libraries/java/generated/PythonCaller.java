@@ -26,6 +26,9 @@ final class PythonCaller {
             try (var hit = builder.connect()) {
                 PythonCaller.class.getDeclaredMethod(words[0], Shop.class).invoke(null, Shop.of(hit));
             }
+            if (words[0].equals("changes")) {
+                Checks.fails(ClassCastException.class, "WRITE is 4 instead of 2", Shop.later(builder, shop -> shop.rights(5))::get);
+            }
         }
     }
 
@@ -41,6 +44,12 @@ final class PythonCaller {
         Checks.equal(shop.trees(leaves), List.of(new Shop.Tree(leaves)));
         Checks.equal(shop.show(shop.forest()), "Forest(branches=[Forest(branches=None, name='inner')], name='outer')");
         Checks.equal(shop.forest(), new Shop.Tree(leaves));
+        Checks.equal(shop.forest().hashCode(), new Shop.Tree(leaves).hashCode());
+        Checks.equal(shop.forest().equals(new Shop.Tree(null)), false);
+        Checks.equal(shop.show(shop.grove()), "Grove(branches=None)");
+        Checks.equal(shop.show(shop.label()), "{'text': 'sale', 'color': 'red'}");
+        Checks.fails(ClassCastException.class, "two of its items are equal", shop::tags);
+        Checks.fails(ClassCastException.class, "two of its keys are equal", shop::stock);
         Shop.Tree measured = shop.measured();
         Checks.equal(List.of(shop.measure(measured), shop.measure(Zhit.Pending.of(measured).get())), List.of(-1L, -1L));
         measured.branches().get(0).branches().add(new Shop.Tree(null));
@@ -51,6 +60,8 @@ final class PythonCaller {
         Checks.equal(shop.rights(3), Set.of(Shop.Right.READ, Shop.Right.WRITE));
         Checks.equal(shop.rights(0), Set.of());
         Checks.fails(ClassCastException.class, "no member for the bits 0x8", () -> shop.rights(9));
+        var unnamed = new Zhit.Members<>(null, Shop.Mode.values(), "FAST", "SAFE", "ALL").flags(1, 6, 7); // As if no members were listed.
+        Checks.fails(ClassCastException.class, "no member for the bits 0x8", () -> unnamed.convert(9L));
     }
 
     static void values(Shop shop) throws IOException {
@@ -67,6 +78,10 @@ final class PythonCaller {
         List<Long> pages = new ArrayList<>();
         shop.spans(3).forEach(span -> pages.add(span.pageCount()));
         Checks.equal(pages, List.of(0L, 1L, 2L));
+        try (var spans = shop.spans(Long.MAX_VALUE)) {
+            spans.iterator().next();
+        }
+        Checks.equal(shop.hasClosedSpans(), true);
     }
 
     static void options(Shop shop) throws IOException {
@@ -110,6 +125,12 @@ final class PythonCaller {
         Checks.fails(Zhit.Raised.class, "AttributeError", shop::total);
         Checks.fails(ClassCastException.class, "expected no result", shop::export);
         Checks.fails(ClassCastException.class, "expected no result", shop::tidy);
+        shop.reset();
+        Checks.equal(shop.name(), null);
+        Checks.fails(ClassCastException.class, "cannot convert the result of power", () -> shop.power(1));
+        Checks.fails(ClassCastException.class, "it has no field text", shop::label);
+        Checks.fails(ClassCastException.class, "has no member green", () -> shop.level(Shop.Level.LOW));
+        Checks.fails(ClassCastException.class, "3 items instead of 2", () -> shop.task(null));
     }
 
     static void later(Zhit.Builder builder) throws IOException {
@@ -132,13 +153,14 @@ final class PythonCaller {
             var spans = Zhit.Pending.list(List.of(Shop.Span.later(eight.as(Double.class), eight)));
             var task = Shop.Task.later(shop.circle().color(), spans, Shop.Label.later(name), shop.rights(5), Zhit.Pending.of(null));
             var prices = Zhit.Pending.map(Map.of(eight, Zhit.Pending.of(BigDecimal.ONE)));
+            var ids = Zhit.Pending.set(List.of(Zhit.Pending.of(new UUID(0, 1))));
             var paths = Zhit.Pending.list(List.of(Zhit.Pending.of("a/b")));
             for (Object placeholder : List.of(eight, spans, task, shop.circle())) {
                 Checks.fails(IllegalStateException.class, "as text", placeholder::toString);
             }
             return List.of(shop.subtract(eight, Zhit.Pending.of(1L)), shop.join(name, new Shop.JoinOptions().b(name).c(null).more(eight)),
                     shop.join(null), shop.kinds(shop.shapes()), shop.kinds(Zhit.Pending.list(List.of(Shop.Circle.later(shop.circle())))),
-                    shop.show(shop.task(task)).as(String.class), shop.others(prices, Zhit.Pending.of(Set.of()), paths), spans);
+                    shop.show(shop.task(task)).as(String.class), shop.others(prices, ids, paths), spans, eight.as(Double.class));
         }, "n");
         Checks.equal(results.get(0).get(), 7L);
         Checks.equal(List.of(results.get(1).get(), results.get(2).get()), List.of("n n None (8,).", "None b c ()."));
@@ -146,8 +168,9 @@ final class PythonCaller {
         Checks.equal(results.get(4).get(), List.of("Circle", "NoneType"));
         String shown = "(Task(color=<Color.green: 'g'>, spans=[Span(start=8, page_count=8)], label={'text': 'n'}, rights=<Right.READ|RUN: 5>";
         Checks.equal(((String) results.get(5).get()).substring(0, shown.length()), shown);
-        Checks.equal(results.get(6).get(), new Shop.Tuple2<>("({8: Decimal('1')}, set())", "a"));
+        Checks.equal(results.get(6).get(), new Shop.Tuple2<>("({8: Decimal('1')}, {UUID('00000000-0000-0000-0000-000000000001')})", "a"));
         Checks.equal(results.get(7).get(), List.of(new Shop.Span(8, 8)));
+        Checks.equal(results.get(8).get(), 8.0);
     }
 
     static void session(String address) throws IOException {

@@ -50,6 +50,20 @@ class Forest(Tree):
     name: str
 
 
+class Grove(Tree):
+    pass
+
+
+@dataclasses.dataclass(frozen=True)
+class Tag:
+    text: str
+
+
+@dataclasses.dataclass(frozen=True)
+class PriceTag(Tag):
+    price: int
+
+
 class Shape:
     def size(self, unit: str = "m") -> str:
         return unit
@@ -82,6 +96,7 @@ class First:
 
     def __init__(self, name: str = "") -> None:
         self._name = name
+        self._has_closed_spans = False
 
     def name(self) -> str:
         return self._name
@@ -97,6 +112,18 @@ class First:
 
     def forest(self) -> Tree:
         return Forest([Forest(None, "inner")], "outer")
+
+    def grove(self) -> Tree:
+        return Grove(None)
+
+    def label(self) -> Label:
+        return {"text": "sale", "color": "red"}
+
+    def tags(self) -> set[Tag]:
+        return {PriceTag("tea", 1), PriceTag("tea", 2)}
+
+    def stock(self) -> dict[Tag, int]:
+        return dict.fromkeys(self.tags(), 1)
 
     def measured(self) -> Tree:
         tree = Tree([Tree([])])
@@ -146,7 +173,13 @@ class First:
         return [type(shape).__name__ for shape in (*shapes, last)]
 
     def spans(self, count: int) -> Iterator[Span]:
-        yield from (Span(0.5, number) for number in range(count))
+        try:
+            yield from (Span(0.5, number) for number in range(count))
+        except GeneratorExit:
+            self._has_closed_spans = True
+
+    def has_closed_spans(self) -> bool:
+        return self._has_closed_spans
 
     def subtract(self, a: int, b: int) -> int:
         return a - b
@@ -166,9 +199,12 @@ class First:
     def tidy(self) -> None:
         pass
 
+    def reset(self) -> None:
+        pass
+
 
 class Second:
-    """Moves the parameters of two methods, renames a parameter and a method, adds two results, and renumbers the flags."""
+    """Moves the parameters of two methods, renames a parameter and a method, changes results, and renumbers the flags."""
 
     def __init__(self) -> None:
         globals()["Right"] = enum.IntFlag("Right", {"READ": 1, "LIST": 2, "WRITE": 4})
@@ -206,3 +242,21 @@ class Second:
 
     def tidy(self) -> Iterator[int]:
         yield 1
+
+    def reset(self) -> int:
+        return 1
+
+    def name(self) -> str | None:
+        return None
+
+    def power(self, exponent: int) -> int | None:
+        return None
+
+    def label(self) -> dict[str, str]:
+        return {}
+
+    def level(self, level: Level) -> Color:
+        return Color.green
+
+    def task(self, task: Any) -> tuple[None, str, str]:
+        return None, "a", "b"

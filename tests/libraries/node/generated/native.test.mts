@@ -48,11 +48,13 @@ check("records, enums, tuples and times make the round trip", async (native) => 
   assert.deepEqual(await native.words({ value: [word, wider] }), [word, { ...word, size: 3 }]);
   assert.deepEqual(await native.pair({ value: ["a", Uint8Array.of(1)] }), ["a", Buffer.of(1)]);
   for (const value of [0, Mode.write, Mode.read | Mode.write]) assert.equal(await native.mode({ value }), value);
+  assert.equal(Wide.low | Wide.high, 2n ** 60n + 1n);
   for (const value of [Wide.low, Wide.low | Wide.high]) assert.equal(await native.wide({ value }), value);
   assert.deepEqual(await native.time({ value: new Date(1_700_000_000_250) }), new Date(1_700_000_000_250));
   for (const value of [0, -0.001, 86_400_001.5]) assert.equal(await native.span({ value }), value);
   assert.equal(await native.unlisted(), 7);
-  assert.equal(await native.no_text(), null);
+  // @ts-expect-error
+  assert.equal((await native.no_text()) satisfies string, null);
 });
 
 check("handles inherit, and keep their classes apart", async (native) => {

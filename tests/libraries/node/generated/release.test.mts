@@ -14,4 +14,9 @@ await Instance.with(process.env["ADDRESS"]!, [], {}, async (instance) => {
   await assert.rejects(release.bits({ value: Bits.READ }), /READ/);
   await assert.rejects((await release.all_bits()).next(), /the server's flag READ is 2, which means something else/);
   assert.deepEqual(await release.grown({ value: Grown.ALL }), [3, 0, 4, 7]);
+  await assert.rejects(release.moved(), /the server's flag LIST is 1, which means something else/);
+  assert.equal(await release.reset(), undefined);
+  await assert.rejects(release.mistyped({ value: [1, 1] }), /expected text, but got Number/);
+  await assert.rejects(release.mistyped({ value: ["a", 0.5] }), /expected an integer, but got Number/);
+  await assert.rejects(release.mistyped({ value: ["a", 1, 2] }), /expected 2 items/);
 });

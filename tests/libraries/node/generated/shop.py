@@ -83,6 +83,10 @@ class Parcel(Order):
     extra: object
 
 
+class Rush(Order):
+    pass
+
+
 class Cart:
     def total(self) -> int:
         return 3
@@ -123,6 +127,9 @@ class Shop:
         extra = [2.0, 2, 1e22, ("a", 1.0), due, {(1, 2)}, frozenset([3.0]), bytearray(b"a"), {"$": 1.0}, {1.0: ()}, {"7": 1.0, "1": 2}]
         return self._echo(Parcel(1, [], {}, [*extra, float("inf"), Point(1.0, 2.0), Decimal("1.0")]))
 
+    def rush(self) -> Order:
+        return Rush(1, [], {})
+
     def parcels(self) -> Iterator[Order]:
         yield self.parcel()
 
@@ -152,6 +159,27 @@ class Shop:
 
     def words(self) -> list[str]:
         return ["1.10"]
+
+    def counts(self) -> list[int]:
+        return [1]
+
+    def rates(self) -> dict[str, float]:
+        return {"a": 0.5}
+
+    def bits(self) -> Bits:
+        return Bits.READ
+
+    def numbered(self) -> dict[str, Any]:
+        return {"7": 1, "1": 2}
+
+    def keys(self, value: dict[str, Any]) -> list[str]:
+        return list(value)
+
+    def pair(self, value: tuple[int, float]) -> tuple[int, float]:
+        return value
+
+    def integers(self, value: set[int]) -> None:
+        pass
 
     def misc(self, value: Misc) -> Misc:
         return self._echo(value)
@@ -202,6 +230,7 @@ class Shop:
 
 Bits = enum.Flag("Bits", ["READ", "WRITE"])
 Grown = enum.Flag("Grown", {"READ": 1, "WRITE": 2, "ALL": 3})
+Moved = enum.Flag("Moved", ["READ"])
 
 
 class Before:
@@ -229,11 +258,21 @@ class Before:
     def tidy(self) -> None:
         pass
 
+    def reset(self) -> None:
+        pass
+
+    def moved(self) -> Moved:
+        return Moved(1)
+
+    def mistyped(self, value: object) -> tuple[str, int]:
+        return "a", 1
+
 
 class After:
     def __init__(self) -> None:
         globals()["Bits"] = enum.Flag("Bits", ["WRITE", "READ"])
         globals()["Grown"] = enum.Flag("Grown", {"READ": 1, "WRITE": 2, "DELETE": 4, "ALL": 7})
+        globals()["Moved"] = enum.Flag("Moved", ["LIST", "READ"])
 
     def bits(self, value: Bits) -> None:
         pass
@@ -258,3 +297,12 @@ class After:
 
     def tidy(self) -> Iterator[int]:
         yield 1
+
+    def reset(self) -> int:
+        return 1
+
+    def moved(self) -> Moved:
+        return Moved(1)
+
+    def mistyped(self, value: object) -> object:
+        return value

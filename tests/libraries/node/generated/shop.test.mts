@@ -40,6 +40,8 @@ check("records and enums arrive as their own classes", async (shop) => {
   const seen = await shop.seen();
   const inner = `${start}READ: 1>, place=None, label={'text': 'tea'}, parts=[])`;
   assert.equal(seen, `${start}ALL: 3>, place=Point(x=1.0, y=0.5), label={'text': 'tea'}, parts=[${inner}])`);
+  // @ts-expect-error
+  "HUGE" satisfies Item["size"];
 });
 
 check("a record keeps the class and the fields of its subclass", async (shop) => {
@@ -48,6 +50,7 @@ check("a record keeps the class and the fields of its subclass", async (shop) =>
   offer.price = "2";
   await shop.item({ value: offer });
   assert.match(await shop.seen(), /^Offer\(price=Decimal\('2'\), .*'color': 'red'.*, discount=30\)$/);
+  assert.match(await shop.show({ order: await shop.rush() }), /^Rush\(/);
 });
 
 check("a record keeps its cached values only until it is edited", async (shop) => {
@@ -95,6 +98,7 @@ check("all other types make the round trip", async (shop) => {
   }
   assert.match(seen, /Path\('\/a\/b'\), raw=b'\\x01', pairs=\{\(1, 2\.0\)\}, by_number=\{1: 2\.0\}, by_name=.*Decimal/);
   assert.deepEqual(await shop.by_number({ value: new Map() }), new Map());
+  assert.deepEqual(await shop.keys({ value: await shop.numbered() }), ["7", "1"]);
 });
 
 check("a promise or another built-in object is not an empty dict or record", async (shop) => {
@@ -139,6 +143,8 @@ check("each kind of parameter gets its argument", async (shop) => {
   assert.equal(await shop.mixed({ a: 5, c: 6, d: null }), "(5, 2, 6, (), None)");
   assert.equal(await shop.mixed({ a: 5, b: 6, c: 7, rest: ["x", 8], d: 9 }), "(5, 6, 7, ('x', 8), 9)");
   await assert.rejects(shop.mixed({ b: 5 }), /cannot call mixed without a/);
+  // @ts-expect-error
+  await assert.rejects(shop.real({}), /missing 1 required/);
 });
 
 check("a derived class may hide a method, and an untyped parameter takes a typed handle", async (shop) => {
@@ -199,6 +205,12 @@ test("a placeholder is refused where a direct call would convert its value", asy
     ["list<text>", "list<decimal>", (shop) => shop.prices({ value: shop.words() })],
     ["double", "int64", (shop) => shop.by_name({ value: { a: shop.real({ value: 2.5 }) } })],
     ["double", "int64", (shop) => shop.by_number({ value: new Map([[shop.real({ value: 2.5 }), "a"]]) })],
+    ["timedelta", "double", (shop) => shop.pair({ value: [1, shop.span()] })],
+    ["double", "int64", (shop) => shop.integers({ value: new Set([shop.real({ value: 2.5 })]) })],
+    ["list<int64>", "set<int64>", (shop) => shop.integers({ value: shop.counts() as never })],
+    ["dict<text, double>", "dict<text, int64>", (shop) => shop.by_name({ value: shop.rates() })],
+    ["Order", "Item", (shop) => shop.item({ value: shop.order() as never })],
+    ["Bits", "Right", (shop) => shop.item({ value: { ...part, rights: shop.bits() } })],
   ];
   for (const [found, wanted, work] of cases) {
     const error = new RegExp(`the argument value of \\w+: its type is ${found}, .* to ${wanted};`);
@@ -274,6 +286,7 @@ test("the fake for with also serves later", async () => {
     return [named, shop.by_name({ value: named }), shop.total_of({ cart: shop.cart() })] as const;
   });
   assert.deepEqual([first.get(), second.get(), same.get()], [{ a: 3, count: 1, 3: 0 }, { a: 3, count: 3, 3: 0 }, 1]);
+  assert.equal((await Shop.fakeLater({ span: async () => 1500 }, (shop) => shop.span())).get(), 1500);
   let calls: Pending<unknown>[] = [];
   const failed = Shop.fakeLater(fake, (shop) => (calls = [shop.cart().total(), shop.seen(), shop.cart().total()]));
   await assert.rejects(failed, /cannot call seen: the fake of the instance has no such method/);
