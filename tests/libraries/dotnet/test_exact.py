@@ -17,6 +17,7 @@ import dataclasses, enum, functools
 from typing import TypedDict
 
 Size = enum.Enum("Size", "Mb MB Mb2 value__ value class CLASS kilo_byte")
+Size.__doc__ = "How large."
 Right = enum.Flag("Right", dict(READ=1, WRITE=2, DELETE=4, ALL=7))
 Moved = enum.Flag("Moved", "LIST READ WRITE")
 
@@ -131,6 +132,7 @@ def test_doc_strings_become_comments_that_stay_text(site, runtime):
         "T:Py.IStore": "Sells things.",
         "T:Py.ICart": "Holds things.",
         "T:Py.Item": "For sale.",
+        "T:Py.Size": "How large.",
         "M:Py.IStore.OrderAsync": "a */ </summary> & \\u000a ä😀 \ufffd\ufffd one two three four five #error six",
         **({"M:Py.Item.#ctor": "For sale."} if runtime == "dotnet" else {}),
     }

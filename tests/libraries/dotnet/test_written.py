@@ -102,6 +102,21 @@ def test_interfaces_for_dotnet_framework_compile_and_work_without_warnings(site,
 
 
 @pytest.mark.parametrize("runtime", ["dotnet", pytest.param("mono", marks=ON_MONO)])
-def test_a_name_without_a_namespace_is_refused(site, address, runtime):
-    assert site.run(*client(runtime), "--interfaces", address, "IShop", code=1) == ""
-    assert "write a namespace and a name" in site.log("run")
+def test_a_name_without_a_namespace_or_with_a_reserved_word_is_refused(site, address, runtime):
+    for name in "IShop", "Zhit.IShop", "Shop.class":
+        assert site.run(*client(runtime), "--interfaces", address, name, code=1) == ""
+        assert f"{name}: write a namespace and a name" in site.log("run")
+
+
+@pytest.mark.needs("openssl")
+def test_the_generator_connects_over_tls_and_follows_its_options(site):
+    site.write("shop.py", SHOP)
+    site.worker("--pool", "c", "--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "node/generated/native.cpp"))
+    class_worker(site, "shop:Shop", "--pool", "python", "--slots", "1")
+    command = ["env", "ZHIT_CERTIFICATE=own.pem", "ZHIT_CA=ca.pem", *client("dotnet")]
+    native, python = write(site, command, site.tls_listener("--wait", "30s"), "--net-framework")
+    assert "WaitAsync(IProgress<Zhit.Progress> progress = null, " in native
+    assert "[Zhit.Annotated]\n    public partial interface IShop\n" in python
+    assert "public sealed partial class Span\n" in python
+    assert "List<long> last = null" in python  # A long[] would arrive as a numpy array.
+    assert python.isascii()
