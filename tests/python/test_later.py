@@ -175,16 +175,24 @@ def test_calls_may_have_run_if_the_server_cannot_build_its_reply(ledger, monkeyp
     assert fate(echo) == "may have run"
 
 
+def test_a_reply_that_omits_a_call_is_an_error(ledger, monkeypatch):
+    monkeypatch.setattr("zhit._serve.together.Calls.run", lambda *_: None)
+    with pytest.raises(ValueError, match="it answers 0 of 2 calls"), zhit.Pool(ledger.Shop, in_process=True).later() as shop:
+        echo = shop.echo(1)
+    assert fate(echo) == "may have run"
+
+
 @pytest.mark.parametrize("is_last", [False, True])
 def test_a_missed_deadline_commits_nothing(ledger, shared_here, events, is_last):
     """The method returns normally, and the server has the time to go on."""
     address = host(shared_here, f"patient{is_last}", "ledger:Shop", flags=["--kill-after", "60s"])
     for seconds in limits(0.25):
-        with pytest.raises(zhit.Timeout), zhit.Pool(address=address, wait=60, timeout=seconds).later() as shop:
+        with pytest.raises(zhit.Timeout) as raised, zhit.Pool(address=address, wait=60, timeout=seconds).later() as shop:
             cart = shop.cart()
             made = [cart.put("tea"), shop.dawdle(), *([] if is_last else [cart.put("jam")])]
         if os.path.exists("dawdling"):
             break
+    assert re.search(rf"the deadline of ({seconds:g}s|{seconds * 1000:g}ms) passed", str(raised.value))
     eventually("the instance is closed", lambda: "destroyed" in events())
     assert ({*events()}, sales(), {*map(fate, made)}) == ({"exit Lost", "destroyed"}, [], {"may have run"})
 
@@ -200,9 +208,11 @@ def test_a_caller_that_dies_commits_nothing(shared_here, events):
 
 @WITH_SERVERS
 def test_a_cancelled_task_commits_nothing(pool):
+    made = []
+
     async def page():
         async with pool.later() as shop:
-            shop.cart().put("tea")
+            made.append(shop.cart().put("tea"))
             shop.dawdle()
 
     async def cancel():
@@ -214,7 +224,7 @@ def test_a_cancelled_task_commits_nothing(pool):
     asyncio.run(cancel())
     with pool.later():  # This waits for the only slot.
         pass
-    assert sales() == []
+    assert (sales(), fate(made[0])) == ([], "may have run")
 
 
 def test_a_cancelled_task_commits_nothing_although_it_has_already_quit(ledger, shared_here, monkeypatch):
@@ -267,13 +277,19 @@ def test_calls_did_not_run_if_the_pool_is_busy_or_unreachable(remote, way):
             assert fate(made[0]) == "did not run"
 
 
-def test_a_block_that_raises_does_not_even_connect():
-    with pytest.raises(KeyError), zhit.Pool(address="missing.sock").later() as shop:
-        echo = shop.echo(1)
+@pytest.mark.parametrize("way", ["blocking", "asyncio"])
+def test_a_block_that_raises_does_not_even_connect(way):
+    made = []
+
+    def work(shop):
+        made.append(shop.echo(1))
         with pytest.raises(RuntimeError, match="read it after the block"):
-            zhit.result(echo)
+            zhit.result(made[0])
         raise KeyError
-    assert fate(echo) == "did not run"
+
+    with pytest.raises(KeyError):
+        run(way, zhit.Pool(address="missing.sock").later(), work)
+    assert fate(made[0]) == "did not run"
 
 
 def test_only_the_parent_of_a_fork_runs_the_block(shared_here):

@@ -197,16 +197,31 @@ def test_the_limit_of_handles_says_to_split_the_block(request, server):
     assert "split the block" in error["message"]
 
 
+def test_two_uses_in_one_call_get_separate_copies(python):
+    _, reply = ask_all(python, {"method": "numbers", "args": [3]}, {"method": "take_both", "args": [result(0)] * 2})
+    equal(reply["value"]["v"], [[2, 1, 0]] * 2)  # The method reverses each in place.
+
+
 @pytest.mark.parametrize(
-    ("limit", "method", "uses", "calls"), [("LINE_BYTES", "text", 50, 1), ("BUFFERS", "lines", 50, 1), ("MESSAGE_BYTES", "blob", 1, 50)]
+    ("limit", "method", "uses", "calls"),
+    [("LINE_BYTES", "text", 50, 1), ("LINE_BYTES", "words", 100, 1), ("BUFFERS", "lines", 50, 1), ("MESSAGE_BYTES", "blob", 1, 50)],
 )
 def test_a_python_server_limits_its_copies(store, monkeypatch, limit, method, uses, calls):
     monkeypatch.setattr(f"zhit._wire.values.{limit}", {"LINE_BYTES": 50_000, "BUFFERS": 1000, "MESSAGE_BYTES": 10_000}[limit])
-    size = 1000 if method == "blob" else 100
+    size = 1000 if method in ("blob", "words") else 100  # So many words travel as a table.
     with raises(ValueError, f"({limit}); keep the value"), zhit.Pool(store.Store, in_process=True, pickle=False).later() as instance:
         value = getattr(instance, method)(size)
         for _ in range(calls):
             instance.take([value] * uses)
+
+
+@pytest.mark.parametrize(("limit", "most", "method"), [("LINE_BYTES", 50_000, "text"), ("BUFFERS", 1000, "lines")])
+def test_a_python_server_limits_each_call_separately(store, monkeypatch, limit, most, method):
+    monkeypatch.setattr(f"zhit._wire.values.{limit}", most)
+    with zhit.Pool(store.Store, in_process=True, pickle=False).later() as instance:
+        value = getattr(instance, method)(100)
+        taken = [instance.take([value] * 5) for _ in range(5)]
+    equal(zhit.result(taken[-1]), [zhit.result(value)] * 5)
 
 
 @needs_cpp
@@ -216,11 +231,21 @@ def test_a_cpp_server_limits_its_copies(cpp):
 
     text, blob = {"method": "text", "args": [100]}, {"method": "blob", "args": [MESSAGE // 4]}
     assert "(ZHIT_LINE_MAX), including the results" in problem(text, {"method": "take_words", "args": [[result(0)] * 100]})
+    half = [result(0)] * 50
+    equal(problem(text, *[{"method": "take_words", "args": [half]}] * 2), "")
+    assert "(ZHIT_LINE_MAX), including the results" in problem(text, {"method": "take_both", "args": [half], "kwargs": {"second": half}})
     equal(problem(blob, *[{"method": "take_blob", "args": [result(0)]}] * 3), "")
     assert "(ZHIT_MESSAGE_MAX)" in problem(blob, *[{"method": "take_blob", "args": [result(0)]}] * 4)
+    assert "(ZHIT_MESSAGE_MAX)" in problem(blob, blob, *[{"method": "take_blob", "args": [result(index)]} for index in (0, 0, 1, 1)])
     nested = '{"method":"take_tree","args":[' + '{"branches":[' * 120 + json.dumps(result(0)) + "]}" * 120 + "]}"
     equal(problem({"method": "tree", "args": [30]}, nested), "")
     assert "(ZHIT_DEPTH_MAX), including the results" in problem({"method": "tree", "args": [40]}, nested)
+
+
+@needs_cpp
+def test_a_cpp_server_refuses_to_return_a_generator(cpp):
+    with raises(TypeError, "which would never run"), zhit.Pool(address=cpp).later() as instance:
+        instance.cart(1).each()
 
 
 @needs_cpp

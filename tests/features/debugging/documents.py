@@ -8,6 +8,8 @@ import sys
 import fixtures
 from support import ROOT, eventually
 
+NAPS = [f"nap{number}" for number in range(70)]  # Each of these methods takes a millisecond or more.
+
 IN_C = """
 #include "zhit_methods.h"
 
@@ -24,18 +26,19 @@ static void fail(zhit_call *c) { zhit_raise(c, "Broken", "%s", zhit_text(c, 0));
 static void hang(zhit_call *c) { for (;;) pause(); }
 static void merge(zhit_call *c) { if (!getenv("REPAIRED")) abort(); }
 static void die(zhit_call *c) { raise(SIGKILL); }
+static void nap(zhit_call *c) { poll(NULL, 0, 1); }
 static void destroy(void *size) { if (*(int64_t *)size == 13 && !getenv("REPAIRED")) abort(); free(size); }
 static const zhit_type types[] = {{"Doc", destroy}, {0}};
 static const zhit_method methods[] = {{"load(stream file)", load}, {"create()", create}, {"fail(text why)", fail}, {"die()", die},
-    {"Doc.size()", size}, {"Doc.hang()", hang}, {"Doc.merge(Doc other)", merge}, {0}};
+    {"Doc.size()", size}, {"Doc.hang()", hang}, {"Doc.merge(Doc other)", merge}, NAPS, {0}};
 
 int main(int count, char **words) {
     zhit_methods server = {.size = sizeof server, .methods = methods, .types = types};
     return zhit_serve_methods(&server, count > 1 ? words[1] : NULL);
 }
-"""
+""".replace("NAPS", ", ".join(f'{{"{name}()", nap}}' for name in NAPS))
 IN_PYTHON = """
-import os, sys, threading
+import os, sys, threading, time
 
 class Broken(Exception): pass
 
@@ -58,11 +61,13 @@ class Library:
     def fail(self, why): raise Broken(why)
     def die(self): os.kill(os.getpid(), 9)
 
+for name in NAPS: setattr(Library, name, lambda self: time.sleep(0.001))
+
 if __name__ == "__main__":
     import zhit.host, zhit.server
     zhit.server.DEFAULT_ADDRESS = sys.argv[-1]
     zhit.host.main(["library:Library"])
-"""
+""".replace("NAPS", repr(NAPS))
 
 
 def without_core_files():

@@ -23,9 +23,12 @@ static void fail(zhit_call *c) { zhit_raise(c, "KeyError", "no tea"); }
 static void linger(zhit_call *c) { log_event("late"); while (!zhit_cancelled(zhit_hit_of(c))) poll(NULL, 0, 1); }
 static void crash(zhit_call *c) { abort(); }
 static void split(zhit_call *c) { pid_t child = fork(); if (child) waitpid(child, NULL, 0); }
+static void letter(zhit_call *c) { zhit_return_bytes(c, "a", 1); }
+static void bump(zhit_call *c) { for (int i = 0; i < 2; i++) zhit_return_int(c, ++*(char *)zhit_bytes(c, i)); }
 static const zhit_type types[] = {{"Cart", destroy}, {0}};
 static const zhit_method methods[] = {{"create()", create}, {"Cart.put(text item)", put}, {"Cart.fail()", fail},
-    {"Cart.linger()", linger}, {"Cart.crash()", crash}, {"Cart.split()", split}, {0}};
+    {"Cart.linger()", linger}, {"Cart.crash()", crash}, {"Cart.split()", split}, {"letter()", letter},
+    {"bump(bytes first, bytes second)", bump}, {0}};
 
 int main(void) {
     zhit_methods server = {.size = sizeof server, .methods = methods, .types = types};
@@ -99,6 +102,13 @@ def test_only_the_server_goes_on_after_a_method_has_forked(site, address, route)
     with zhit.Hit(address) as hit:
         assert json.loads(hit.ask(around("split")).splitlines()[-1]) == {"value": None, "ran": 5}
         assert events_in(site) == ["tea", "milk", *ending(route, "commit")]
+
+
+@pytest.mark.parametrize("route", ["c"])
+def test_a_c_method_may_change_each_copy_of_a_result(address):
+    bump = {"method": "bump", "args": [{"$": "result", "v": 0}] * 2}
+    with zhit.Hit(address) as hit:
+        assert hit.ask(all_of({"method": "letter"}, bump, bump)).count(b'{"value":[98,98]}') == 2
 
 
 def test_a_deadline_rolls_back_even_if_the_method_returns(site, address, route):

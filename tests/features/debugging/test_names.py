@@ -9,7 +9,7 @@ import pytest
 import zhit
 from support import eventually, free_port, limits, raises
 
-from .documents import all_of, lines_of, report_of, servers, without_core_files
+from .documents import NAPS, all_of, lines_of, report_of, servers, without_core_files
 
 pytestmark = pytest.mark.needs("cc")
 
@@ -117,6 +117,17 @@ def test_the_log_names_the_method_in_which_all_has_spent_the_most_time(site, poo
     (line,) = eventually("the access log has the request", lambda: lines_of(site.log("access")))
     seconds = {method: value for (method, what), value in pool.totals(but=()).items() if what == "seconds"}
     assert line["method"] == "create" and seconds[line["slowest"]] == max(seconds.values())
+
+
+@pytest.mark.parametrize("route", ["c", "python"])
+def test_all_adds_up_the_time_of_a_method_and_counts_those_without_a_row_together(pool):
+    names = [NAPS[0]] * 50 + NAPS
+    with zhit.Hit(pool.address) as hit:
+        hit.ask(all_of(*({"method": name} for name in names)))
+    found = eventually("the metrics have the calls", pool.totals)
+    calls = {method: count for (method, what), count in found.items() if what == "calls"}
+    assert found[NAPS[0], "seconds"] >= 0.05
+    assert (sum(calls.values()), len(calls), "(other)" in calls) == (len(names) + 1, 64, True)  # The close counts too.
 
 
 @pytest.mark.parametrize("route", ["c", "python", "far-python"])
