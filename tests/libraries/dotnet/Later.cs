@@ -50,7 +50,14 @@ internal static class Later
                 Arguments();
                 break;
             case "enums":
-                Console.WriteLine(Run(new Zhit(_address), shop => shop.Call("cart").Call("pack", Size.Large)).Get());
+                Enums();
+                break;
+            case "factory":
+                Report(() => Run(new Zhit(_address), server => server.As<IShop>().Call(s => s.Cart()), "key"));
+                Report(() => Run(new Zhit(_address), server => server.Call("cart"), "key"));
+                break;
+            case "cancel":
+                Cancel();
                 break;
             case "repeat":
                 Repeat();
@@ -62,7 +69,7 @@ internal static class Later
                 Refusals();
                 break;
             default:
-                Interrupt(words[0], words.Skip(3).ToArray<object>());
+                Interrupt(words[0], words.Skip(3).ToArray<object>(), words[0] == "stall" ? "2s" : null);
                 break;
         }
     }
@@ -82,7 +89,11 @@ internal static class Later
             var numbers = Enumerable.Repeat(1.0, 100000).ToArray();
             var floats = Enumerable.Repeat(1f, 5000).ToArray();
             var list = new List<double>(numbers);
-            var all = new[] { second, shop.Call("total", cart), shop.Call("sum", numbers), shop.Call("sum", floats), shop.Call("sum", list) };
+            var marker = new Zhit.Marker("ndarray", numbers, new Dictionary<string, object> { { "dtype", "<f8" }, { "shape", new List<object> { 100000 } } });
+            var all = new[]
+            {
+                second, shop.Call("total", cart), shop.Call("sum", numbers), shop.Call("sum", floats), shop.Call("sum", list), shop.Call("sum", marker),
+            };
             numbers[0] = list[0] = floats[0] = 7;
             return Tuple.Create(all, shop.Call("twice", numbers), shop.Call("twice", OneAndTwo));
         });
@@ -100,15 +111,43 @@ internal static class Later
             var first = cart.Call(c => c.Put(4, 0.5));
             var second = cart.Call("put", 3, new Zhit.Named("price", first));
             shop.Call(s => s.Note("typed"));
+            var numbers = new double[] { 1, 2 };
+            var copied = shop.Call(s => s.Sum(numbers));
+            numbers[0] = 7;
             return new[]
             {
                 server.Call("sum", new List<object> { first, second, 0.5 }),
                 shop.Call(s => s.Sum(new[] { first.Value, (double)second.Value, shop.Call(t => t.Total(cart.Value)).Value })),
                 server.Call("sum", server.Call("twice", OneAndTwo)),
+                copied,
             };
         });
         Console.WriteLine(string.Join(" ", results.Select(one => one.Value)) + ", " + results[0]);
         Report(() => Run(new Zhit(_address), server => server.As<IShop>().Call(s => s.Unknown())));
+        Report(() => Run(new Zhit(_address), server => server.Call("note", "unsent").Get()));
+    }
+
+    private static void Enums()
+    {
+        for (var i = 0; i < 2; i++)
+        {
+            Console.WriteLine(Run(new Zhit(_address), shop => shop.Call("cart").Call("pack", Size.Large)).Get());
+        }
+    }
+
+    // Cancels a block once a line of the input says that it runs.
+    private static void Cancel()
+    {
+        using (var source = new CancellationTokenSource())
+        {
+            var canceller = Task.Run(() =>
+            {
+                Console.ReadLine();
+                source.Cancel();
+            });
+            Interrupt("stall", new object[] { source.Token }, null);
+            canceller.Wait();
+        }
     }
 
     // Runs a Hit for each line of the input.
@@ -136,10 +175,10 @@ internal static class Later
     }
 
     // Calls the method between two others.
-    private static void Interrupt(string method, object[] arguments)
+    private static void Interrupt(string method, object[] arguments, string timeout)
     {
         var calls = new List<Zhit.Placeholder>();
-        var hit = new Zhit(_address, timeout: method == "stall" ? "2s" : null);
+        var hit = new Zhit(_address, timeout: timeout);
         Report(() => Run(hit, shop =>
         {
             calls.AddRange(new[] { shop.Call("note", "before"), shop.Call(method), shop.Call("note", "after") });

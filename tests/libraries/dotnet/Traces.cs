@@ -26,6 +26,7 @@ internal static class Traces
         };
         ActivitySource.AddActivityListener(listener);
         await CallsAreChildrenOfTheirPage(words[0]);
+        ABlockIsOneCall(words[0]);
         await AWaitIsASpan(words[0]);
     }
 
@@ -50,6 +51,13 @@ internal static class Traces
         Equal(Span("zhit.call fail").ParentSpanId, Span("step").SpanId);
         Equal(Span("zhit.call fail").Status, ActivityStatusCode.Error);
         Console.WriteLine(request.TraceId);
+    }
+
+    private static void ABlockIsOneCall(string address)
+    {
+        Ended.Clear();
+        new Zhit(address).Later(shop => shop.Call("label"));
+        Equal(Span("zhit.call all").ParentSpanId, Span("zhit.page").SpanId);
     }
 
     private static async Task AWaitIsASpan(string address)

@@ -46,7 +46,11 @@ class Journal(Shop):
     def close(self):
         if self.fault: raise OSError("disk full")
 
-def factory(): return Shop()
+def factory():
+    note("factory")
+    return Shop()
+
+def locked(key): return Shop()
 """
 
 PROGRAM = """

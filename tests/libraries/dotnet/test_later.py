@@ -23,6 +23,11 @@ OLD_SERVER = """
 import server
 server.serve(list, lambda state, request: b'{"error":{"classes":["builtins:ValueError"],"message":"unknown request"}}\\n')
 """
+# Reports success without a reply to any call.
+HASTY_SERVER = """
+import server
+server.serve(list, lambda state, request: b'{"value":null,"ran":0}\\n')
+"""
 
 
 def listen(site):
@@ -46,15 +51,19 @@ def test_calls_copy_their_arguments_and_use_earlier_results(site, language, runt
     for mode in MODES:
         site.write("log", "")
         ending = "committed" if language == "python" else "destroyed"
-        assert run(site, "results", address, mode=mode, runtime=runtime) == ["4 4 100000 5000 100000", "200012 14 4", ending]
+        assert run(site, "results", address, mode=mode, runtime=runtime) == ["4 4 100000 5000 100000 100000", "200012 14 4", ending]
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_any_result_is_an_argument_of_typed_and_untyped_calls(site, language, runtime):
     serve(site, language)
-    values, unknown = run(site, "arguments", listen(site), runtime=runtime)
-    assert values == "10.5 18 6, the placeholder of sum"
+    relay, sent = Relay(listen(site)), bytearray()
+    relay.forward = lambda listener, data: (sent.extend(data), listener.sendall(data))
+    values, unknown, thrown = run(site, "arguments", relay.address, runtime=runtime)
+    assert values == "10.5 18 6 3, the placeholder of sum"
+    assert b'"names":["count","price"]' in sent
+    assert "has not run yet" in thrown and b"unsent" not in sent
     assert unknown.startswith("MissingMethodException: cannot call IShop.Unknown")
     assert log(site).count("typed") == 1
 
@@ -64,7 +73,14 @@ def test_any_result_is_an_argument_of_typed_and_untyped_calls(site, language, ru
 )
 def test_an_enum_travels_as_in_other_calls(site, language, name, large):
     serve(site, language, name)
-    assert run(site, "enums", listen(site), mode="async") == [large]
+    assert run(site, "enums", listen(site), mode="async") == [large] * 2
+    assert log(site).count("factory") == (3 if name else 0)  # Only the first block needs an extra Hit.
+
+
+def test_a_factory_that_needs_arguments_can_be_called_only_by_name(site):
+    serve(site, "python", "locked")
+    typed, by_name = run(site, "factory", listen(site))
+    assert typed.endswith("call it by name, or use With") and by_name == "returned"
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
@@ -98,6 +114,18 @@ def test_after_a_crash_or_deadline_all_calls_may_have_run_and_none_commits(site,
     assert not {"after", "committed"} & set(log(site))
 
 
+def test_after_a_cancellation_all_calls_may_have_run(site):
+    serve(site, "python")
+    caller = site.start(
+        *fixtures.dotnet("Later"), "cancel", "async", listen(site), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    )
+    eventually("the block runs", lambda: "before" in log(site))
+    lines = caller.communicate("\n", PATIENCE)[0].splitlines()
+    site.write("go", "")
+    assert "CanceledException" in lines[0]
+    assert fates(lines[1:]) == ["it may have run"] * 3
+
+
 def test_no_call_ran_after_busy(site):
     lines = run(site, "cart", site.listener("--pool", "none", "--wait", "100ms"))
     assert lines[0].startswith("Busy")
@@ -118,6 +146,13 @@ def test_an_older_server_is_told_to_upgrade(site):
     lines = run(site, "cart", listen(site))
     assert lines[0].endswith("upgrade its library to zhit 0.18.0 or newer: unknown request")
     assert fates(lines[1:]) == ["it did not run"] * 3
+
+
+def test_a_reply_that_omits_a_call_is_an_error(site):
+    site.worker("--server", "--", sys.executable, "-c", HASTY_SERVER, env={"PYTHONPATH": str(LIBRARIES / "python")})
+    lines = run(site, "cart", listen(site))
+    assert "its results do not match the 4 calls" in lines[0]
+    assert fates(lines[1:]) == ["it may have run"] * 3
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)

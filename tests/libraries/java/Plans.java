@@ -46,7 +46,7 @@ final class Plans {
             Retries.thrown(ClassCastException.class, () -> results.get(1).get(int.class));
             Retries.thrown(IllegalStateException.class, () -> results.get(0).call("put"));
             Retries.thrown(IllegalStateException.class, () -> results.get(0).get(Zhit.Handle.class).call("put"));
-            Retries.thrown(IllegalArgumentException.class, () -> mock.builder().later(shop -> shop.call("pay", results.get(0))));
+            Retries.thrown(IllegalArgumentException.class, () -> Zhit.builder("missing.sock").later(shop -> shop.call("pay", results.get(0))));
         }
     }
 
@@ -90,6 +90,8 @@ final class Plans {
         fails(Zhit.Lost.class, made, begun);
         assert made.stream().allMatch(call -> missing(call).contains("may have run"));
         fails(Zhit.Busy.class, made, ByteBuffer.allocate(25).put((byte) 'X').putInt(20).putInt(5).array());
+        assert made.stream().allMatch(call -> missing(call).endsWith("did not run"));
+        fails(Zhit.Lost.class, made, ByteBuffer.allocate(25).put((byte) 'X').putInt(20).putInt(7).array());
         assert made.stream().allMatch(call -> missing(call).endsWith("did not run"));
         for (String invalid : List.of(SEVEN.repeat(2) + "{\"value\":null,\"ran\":2}\n", SEVEN.repeat(4) + "{\"value\":null,\"ran\":3}\n",
                 SEVEN.repeat(5) + "{\"value\":null,\"ran\":5}\n", SEVEN.repeat(4) + "{\"value\":null}\n",
