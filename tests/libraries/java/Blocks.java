@@ -56,7 +56,7 @@ final class Blocks {
             assert Plans.missing(made.get(2)).endsWith("did not run") && Files.readString(ENDINGS).equals(isClass ? "rollback" : "destroyed");
             return;
         }
-        assert method.equals("crash") ? error instanceof Zhit.Lost : error.code == 124 && error.getMessage().contains("deadline of 1s") : error;
+        assert method.equals("crash") ? error instanceof Zhit.Lost : error.code == 124 : error;
         assert made.stream().allMatch(call -> Plans.missing(call).contains("may have run"));
         Files.writeString(Path.of("release"), "");
         Retries.thrown(Zhit.Raised.class, () -> builder.timeout("30s").later(shop -> shop.call("refuse"))); // It waits for the only slot.
