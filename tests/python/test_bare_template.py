@@ -179,12 +179,16 @@ def start():
 
 
 @pytest.mark.modes("program", "python39", "python314")
-@pytest.mark.parametrize(("module", "children"), [("multiprocessing", 0), ("multiprocessing.pool", 1)])
-def test_exit_handlers_keep_their_order_with_that_of_multiprocessing(site, module, children):
+@pytest.mark.parametrize(
+    ("before", "after", "children"), [("", "", 0), ("import multiprocessing.util", "", 1), ("", "multiprocessing.Lock()", 0)]
+)
+def test_exit_handlers_keep_their_order_with_that_of_multiprocessing(site, before, after, children):
     """As in a new interpreter, multiprocessing ends its children first, unless the program has imported its handler before adding one."""
     source = f"""
-import atexit, {module}, pathlib, signal, time
+import atexit, multiprocessing, pathlib, signal, time
+{before}
 atexit.register(lambda: pathlib.Path("children").write_text(str(len(multiprocessing.active_children()))))
+{after}
 class Library:
     def start(self):
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # The child outlives the signal that stops its server.

@@ -1,16 +1,19 @@
 """The *bare template*, from which a pool's servers are forked unless it has `preload`. It has imported only zhit and the standard library.
 
 Each copy loads the user's code itself, and must behave like a new interpreter in everything but its hash seed and addresses. So the
-template leaves no object frozen, and a process that cannot keep this promise declines the worker's offer and becomes an ordinary server."""
+template leaves no object frozen, and a process that cannot keep this promise declines the worker's offer and becomes an ordinary server.
+
+Every server needs parts of multiprocessing, for _serve/shared_memory.py. The template imports their dependencies, but not the parts
+themselves: `multiprocessing.util` registers an exit handler, which must keep its place among those of the user's code."""
 
 from __future__ import annotations
 
-import atexit
 import contextlib
-import multiprocessing.resource_tracker  # Every server needs it, for _serve/shared_memory.py.
-import multiprocessing.util
+import multiprocessing
 import os
+import runpy  # noqa: F401 - for multiprocessing
 import stat
+import subprocess  # noqa: F401 - likewise
 import sys
 import threading
 import time
@@ -31,7 +34,6 @@ _HOOKS = ("_distutils_hack", "_virtualenv", "__editable__", "apport_python_hook"
 _SITECUSTOMIZE_OF_DEBIAN = b"try: import apport_python_hook except ImportError: pass else: apport_python_hook.install()"
 _CUSTOMIZERS = ("sitecustomize", "usercustomize")
 _SHOWN_IN_PROC = ("ZHIT_OWNER", "ZHIT_PROCESS")  # The worker finds a server's orphans by the first.
-_IMPORTED_EARLY = frozenset(sys.modules)
 
 
 def fork_copies() -> QuickExit | None:
@@ -63,15 +65,6 @@ def fork_copies() -> QuickExit | None:
     _renew_modules()
     server._crashes.hold(server._find_memory())
     return own_exit
-
-
-def restore_exit_order() -> None:
-    """Call this after loading the user's code. multiprocessing must end its children before that code's exit handlers remove their files.
-
-    Its handler is registered when `util` is imported, as all its other parts do, so it keeps its place if that code has imported one."""
-    if not any(name.startswith("multiprocessing.") for name in sys.modules.keys() - _IMPORTED_EARLY):
-        atexit.unregister(handler := vars(multiprocessing.util)["_exit_function"])
-        atexit.register(handler)
 
 
 def _is_socket(descriptor: int) -> bool:
