@@ -17,11 +17,14 @@ from .native import WAIT, call, install, ping, program, reload
 pytestmark = pytest.mark.needs("cc")
 
 SOURCE = """
-import os
+import os, time, zhit
 class Shop:
     def release(self): return {release}
     def fail(self): raise KeyError("no such price")
     def words(self, page): return os._exit(9) if page == -1 else {release}
+    def linger(self):
+        open("lingering", "w").close()
+        while not zhit.cancelled(): time.sleep(0.001)
     def close(self): pass
 """
 OPEN, LIST, CLOSE = {"do": "open"}, {"do": "list"}, {"do": "close"}
@@ -41,8 +44,12 @@ def send(connection: socket.socket, request: object) -> None:
 
 
 def ask(connection: socket.socket, request: object) -> bytes:
-    """Returns the payloads of all frames up to the end of the reply."""
     send(connection, request)
+    return reply_from(connection)
+
+
+def reply_from(connection: socket.socket) -> bytes:
+    """Returns the payloads of all frames up to the end of the reply."""
     kind, payloads = b"", b""
     with connection.makefile("rb") as replies:
         while kind not in (b"E", b"F", b"X"):
@@ -136,6 +143,17 @@ def test_all_is_skipped_without_a_method_and_passes_like_its_calls(shop, calls):
     assert "failed" not in text
     shop.hit(all_of(OPEN, *calls))
     shop.passes()
+
+
+def test_a_last_call_of_all_that_returns_after_its_cancellation_is_no_success(site):
+    shop = Shop(site, "python", "memory")
+    shop.begin_trial()
+    with connect(shop.address) as connection:
+        send(connection, all_of(OPEN, *[RETURNS] * 4, {"method": "linger"}))  # A fifth success would pass the trial.
+        eventually("the last call runs", (site.folder / "lingering").exists)
+        connection.sendall(struct.pack(">cIQ", b"C", 8, 1))
+        assert b"cancel" in reply_from(connection)
+    eventually("ping reports the failure", lambda: "failed 1 Hit" in ping(site))
 
 
 @pytest.mark.parametrize(

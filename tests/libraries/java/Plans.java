@@ -60,6 +60,13 @@ final class Plans {
         Retries.thrown(IllegalArgumentException.class, () -> nowhere.later(shop -> shop.call("put", shop)));
         Retries.thrown(IllegalStateException.class, () -> Zhit.builder("missing.sock").ttl("1m").later(shop -> 1));
         Retries.thrown(IllegalStateException.class, () -> Zhit.builder("missing.sock").hit("key").later(shop -> 1));
+        var tooLong = Retries.thrown(IllegalArgumentException.class, () -> nowhere.later(shop -> {
+            for (int number = 0; number <= 1_000_000; number++) {
+                shop.call("put");
+            }
+            return 1;
+        }));
+        assert tooLong.getMessage().contains("the block has 1000000 calls");
         List<Zhit.Later> made = new ArrayList<>();
         var own = new TimeoutException();
         assert Retries.thrown(TimeoutException.class, () -> nowhere.later(shop -> {

@@ -132,6 +132,7 @@ for (const [expected, work, options, hit = address] of [
   [/outside its block/, (shop) => shop.call("pay", [foreign])],
   [/instance of later/, (shop) => shop.call("pay", [shop])],
   [/has not ended yet/, (shop) => shop.call("cart").get()],
+  [/calls in one later/, (shop) => void Array.from({ length: 1_000_001 }, () => void shop.call("put"))],
   [/option onProgress/, () => {}, { onProgress() {} }],
   [{ name: "AbortError" }, () => {}, { signal: AbortSignal.abort() }],
   [/in a session/, () => {}, {}, new Hit(address, { ttl: "1m" })],
