@@ -5,12 +5,12 @@ A table prints the ratios for one baseline, but all its peers go through a `Tall
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any, NamedTuple
 
 from c_server import measure as c
+from conditions import QUICK
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
@@ -105,7 +105,7 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
     clients = [(language, subject) for language, subjects in rpc.CLIENTS.items() for subject in subjects]
     yield paragraph(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each web request [reserves one of "
-        "them](rpc/cpp/slots.hpp). All three [reuse their threads](../docs/c.md#reuse-threads), which is not zhit's default. A call "
+        "them](rpc/cpp/slots.hpp). Ice and gRPC keep these threads, whereas zhit by default starts a new one for each web request. A call "
         f"passes three small arguments, and a web request creates an object, makes {rpc.CALLS} calls and closes it. The records travel "
         "only to the caller, while the doubles go both ways. "
         f"Each JVM first warms up for {rpc.JVM_WARM_SECONDS} s."
@@ -194,8 +194,8 @@ def recovery_section(results: recovery.Results, sizes: Sizes, tally: Tally) -> I
     )
     yield table(FAULTS, map(line, recovery.PEERS))
     yield paragraph(
-        "After a crash, zhit waits for gdb to [collect the stacks](../docs/runbook.md#find-a-crash). By default, it then starts a new "
-        "interpreter, which has to import pypdfium2. With [`preload`](../docs/preload.md) it forks, as pebble and "
+        "After a crash, zhit takes a snapshot for the [crash report](../docs/runbook.md#find-a-crash), and starts a server that has to "
+        "import pypdfium2 again. With [`preload`](../docs/preload.md), it forks a process that has already imported it, as pebble and "
         "RPyC do. RPyC never stops the hung process, and its caller waits for a second deadline."
     )
 
@@ -211,8 +211,8 @@ def real_section(rows: dict[real.Load, Figures], sizes: Sizes, tally: Tally) -> 
         f"[Each request](real) builds an object and makes one or two calls on it. {THREADS} threads share {PROCESSES} warm "
         f"processes, while *the work alone* runs on one thread. The baseline is {real.STANDARD}. `zhit.Pool` keeps the object between "
         "the calls, whereas the others run the request as one job. It also collects "
-        "[reference cycles](../docs/python-reference.md#reference-cycles) afterwards, but skips the imported libraries with "
-        "`preload`, or with `gc.freeze()` in `setup`."
+        "[reference cycles](../docs/python-reference.md#reference-cycles) afterwards. A busy server skips its older objects by itself, "
+        "and the column with `gc.freeze()` in `setup` shows what it would save by never looking at them again."
     )
     head = [*others, *(f"{NAMES[peer]}, ratio" for peer in real.OURS)]
     yield table(head, (list(line(load, times)) for load, times in rows.items()))
@@ -271,8 +271,8 @@ def starts_section(results: tuple[dict[starts.Row, Figures], float, starts.Prelo
     rows, rate_in_c, (job, crash, memory) = results
     yield paragraph(
         f"A new program runs empty jobs on {program.PROCESSES} processes, with no broker running yet. *First result* is timed from the "
-        "pool's constructor. By default, zhit starts new interpreters, as spawn does. With [`preload`](../docs/preload.md), it forks a "
-        "template, as forkserver does, whereas pebble forks the caller. spawn and forkserver use `ProcessPoolExecutor`, or "
+        "pool's constructor. By default, each of zhit's servers imports the code itself, as with spawn. With "
+        "[`preload`](../docs/preload.md), a template imports it once, as with forkserver, whereas pebble forks the caller. spawn and forkserver use `ProcessPoolExecutor`, or "
         "`multiprocessing.Pool` where each job needs a new process."
     )
     head = [NAMES["zhit.Executor"], "with `preload`", *starts.THEIRS, "zhit / spawn", "`preload` / forkserver"]
@@ -380,35 +380,30 @@ def introduction(sizes: Sizes) -> Iterator[str]:
     )
 
 
-def circumstances(record: Record, usual: Sequence[str]) -> Iterator[str]:
-    """Says how the measurement of a section differed from the method."""
-    if differences := [condition for condition in record.conditions if condition not in usual]:
-        yield paragraph(f"This section was measured separately: {'; '.join(differences)}. Its peers were {listing(record.peers)}.")
-    if record.was_busy:
-        yield "**The machine was busy, so the times are inflated and noisy.**"
-
-
-def usual_conditions(records: Iterable[Record]) -> Sequence[str]:
-    return Counter(record.conditions for record in records).most_common(1)[0][0]
+def provenance(records: Sequence[Record]) -> Iterator[str]:
+    """`records` share their conditions."""
+    dates, conditions = sorted({record.date for record in records}), records[0].conditions
+    yield paragraph(f"Measured by `benches/run.py` on {listing(dates)}: {conditions}.")
+    if conditions.options == QUICK:
+        yield "**Each row had a single short round, so its figures are not reliable.**"
 
 
 def write(parts: Sequence[Part]) -> tuple[str, list[Comparison]]:
     """Returns the page, and all the comparisons that it makes."""
-    conditions = usual_conditions(part.record for part in parts)
     comparisons: list[Comparison] = []
     sections: list[str] = []
     for heading, writer, record in parts:
-        sections += [
-            f"## {heading}",
-            *circumstances(record, conditions),
-            *writer(record.results, record.sizes, Tally(heading, comparisons)),
-        ]
-    versions = {peer for part in parts if part.record.conditions == conditions for peer in part.record.peers}
+        sections.append(f"## {heading}")
+        if record.was_busy:
+            sections.append("**The machine was busy, so the times are inflated and noisy.**")
+        sections += writer(record.results, record.sizes, Tally(heading, comparisons))
+    versions = {peer for part in parts for peer in part.record.peers}
     blocks = [
         "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# All benchmark results",
         *introduction(parts[0].record.sizes),
         *sections,
         "## Versions",
-        paragraph(f"{listing(sorted(versions, key=str.lower))}."),
+        *provenance([part.record for part in parts]),
+        paragraph(f"The peers and runtimes were {listing(sorted(versions, key=str.lower))}."),
     ]
     return "\n\n".join(blocks) + "\n", comparisons

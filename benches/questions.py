@@ -35,17 +35,17 @@ class Row:
     assumed: tuple[float, float] = ANY
     subject: str = "zhit"
     peers: tuple[str, ...] = ()  # The fastest of these is the best alternative. By default, all peers of the row compete.
+    headline: str = ""  # Its label in the README, which shows only such rows. zhit must run with its default settings.
 
 
 @dataclass(frozen=True)
 class Question:
     task: Task
-    unit: str  # The first row's label in the README.
     gist: str  # The verdict in a few words.
     setup: str
     rows: tuple[Row, ...]
     premises: tuple[Row, ...]  # The verdict also relies on these rows, but only benches/results.md shows them.
-    verdict: str
+    verdict: tuple[str, ...]  # Its paragraphs.
     picture: str = ""
 
     @property
@@ -53,8 +53,8 @@ class Question:
         return (*self.rows, *self.premises)
 
 
-def from_client(label: str, row: str, language: str, assumed: tuple[float, float] = ANY) -> Row:
-    return Row(f"{label}, from {language}", rpc.title(row, language), assumed)
+def from_client(label: str, row: str, language: str, assumed: tuple[float, float] = ANY, headline: str = "") -> Row:
+    return Row(f"{label}, from {language}", rpc.title(row, language), assumed, headline=headline)
 
 
 def over_tls(scene: tls.Scene, language: str, assumed: tuple[float, float] = ANY) -> Row:
@@ -65,23 +65,21 @@ def with_later(scene: tls.Scene, language: str, peer: str, assumed: tuple[float,
     return Row(f"with `later`, against {peer}", scene.title(language), assumed, tls.LATER, (peer,))
 
 
-def broadcast_to(workers: int) -> Row:
-    return Row(shell.broadcast_title(workers), shell.broadcast_title(workers), FASTER)
+def broadcast_to(workers: int, is_headline: bool = False) -> Row:
+    title = shell.broadcast_title(workers)
+    return Row(title, title, FASTER, headline=title if is_headline else "")
 
 
 NATIVE = Question(
     Task.NATIVE,
-    unit="local web request from Python to C++",
-    gist="faster than Ice and gRPC for one local caller; over TLS, slower than Ice unless you use `later`",
-    setup=(
-        f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
-        "[reuse their threads](c.md#reuse-threads), which is not zhit's default."
-    ),
+    gist="faster than gRPC; faster than Ice for a single call, but usually not for a whole web request",
+    setup=f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls.",
     rows=(
-        from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, FASTER),
-        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, FASTER),
+        from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE, "local web request from Python to C++"),
+        Row("the same, on one core", rpc.title(rpc.ON_ONE_CORE, rpc.PYTHON), SLOWER),
+        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
         over_tls(tls.ALONE, rpc.JAVA, SLOWER),
-        with_later(tls.ALONE, rpc.JAVA, rpc.ICE, (0, 0.5)),
+        with_later(tls.ALONE, rpc.JAVA, rpc.ICE, FASTER),
         with_later(tls.ALONE, rpc.JAVA, tls.ASYNCHRONOUS, CLOSE),
         over_tls(tls.DISTANT, rpc.JAVA, SLOWER),
         with_later(tls.DISTANT, rpc.JAVA, rpc.ICE, (0, 1 / 3)),
@@ -89,6 +87,7 @@ NATIVE = Question(
     ),
     premises=(
         from_client(f"web request, {rpc.PAGES} at a time", f"web request, {rpc.PAGES} at a time", rpc.PYTHON, SLOWER),
+        *(Row(f"against gRPC, from {name}", rpc.title(rpc.WEB_REQUEST, name), FASTER, peers=(rpc.GRPC,)) for name in rpc.COMPARED),
         from_client("one call", rpc.CALL, rpc.PYTHON, FASTER),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
         from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
@@ -104,76 +103,80 @@ NATIVE = Question(
         Row("new connection to an unchanged Redis", forwarded.CONNECTION, SLOWER),
     ),
     verdict=(
-        "Reserving a thread costs zhit a little for each web request. Locally, it earns that back on the calls, except that Python callers "
-        "lose to Ice when many threads call at once. Over TLS, Ice wins call by call, because the listener relays each one. "
+        "A single call is faster than Ice's, but reserving a thread costs so much that a short web request rarely comes out ahead. That "
+        "ratio varies with the machine, as the row on one core shows. zhit needs more CPU time, and spends part of it on a second core if "
+        "one is free. Ice hands each call from thread to thread, so it slows down when those threads wake each other across cores.",
+        "Over TLS, Ice wins call by call, because the listener relays each one. "
         "[`later`](../libraries/reference.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls "
-        "match that, and beat it from Java on loopback. **Choose Ice or gRPC** if your "
+        "match that, and beat it on loopback. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
-        "you only need to spread many short connections over servers that manage themselves."
+        "you only need to spread many short connections over servers that manage themselves.",
     ),
     picture=f"![{chart.TITLE}]({chart.FILE})",
 )
 
 CLASS = Question(
     Task.CLASS,
-    unit="web request to a Python object",
     gist="close to the tools that keep state, but slower than a stateless process pool",
     setup=(
         f"A web request creates an object, makes {CALLS} calls and closes it. pebble and ProcessPoolExecutor keep no state, so they run "
         "all of that *as one job*."
     ),
     rows=(
-        Row("web request with empty calls", pool.TITLES["web request"], CLOSE, peers=pool.STATEFUL),
+        Row(
+            "web request with empty calls",
+            pool.TITLES["web request"],
+            CLOSE,
+            peers=pool.STATEFUL,
+            headline="web request to a Python object",
+        ),
         Row("the same, against one job", pool.TITLES["web request"], SLOWER, peers=pool.STATELESS),
         Row("web request that renders a PDF", pool.TITLES["pdfium"], CLOSE),
+        Row("recovery from a crash", recovery.title("crash"), SLOWER, headline="recovery from a crash in Python"),
     ),
     premises=(
         Row("2 ms calls in a full pool, keeping state", full.title(full.SHORT_PAGES, "Python"), CLOSE, peers=pool.STATEFUL),
         Row(f"DataFrame of {SIZES.frame_rows:,} rows", pool.TITLES["frame"], FASTER),
         Row("small matplotlib chart, against one job", str(real.SMALL_CHART), SLOWER),
-        Row("recovery from a crash", recovery.title("crash"), SLOWER),
     ),
     verdict=(
-        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. Recovering from a crash is slow "
-        "because gdb collects the stacks. **Choose pebble** if the whole request "
+        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. After a crash, the new server "
+        "imports your library again, unless you use [`preload`](preload.md). **Choose pebble** if the whole request "
         "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
-        "rarely busy."
+        "rarely busy.",
     ),
 )
 
 JOBS = Question(
     Task.JOBS,
-    unit="2 ms job, on two processes",
-    gist="close to a process pool from 2 ms per job, but slower to start",
+    gist="close to a process pool, but slower to start",
     setup=(
         "`zhit.Executor` runs jobs on two servers that import the code themselves, as with spawn. "
-        "pebble and *fork* copy the caller instead."
+        "pebble and ProcessPoolExecutor fork the caller instead."
     ),
     rows=(
-        Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR),
-        Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), SLOWER, EXECUTOR),
+        Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR, headline="2 ms job, on two processes"),
+        Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), CLOSE, EXECUTOR),
         Row("first result of a new pool", starts.FIRST, SLOWER),
     ),
     premises=(
         Row("25 ms job in `map`", str(jobs.Batch("map", 25, 1, 0)), CLOSE, EXECUTOR),
         Row(f"empty job with `chunksize={jobs.CHUNKSIZE}`", str(jobs.Batch("map", 0, jobs.CHUNKSIZE, 0)), SLOWER, EXECUTOR),
         Row("first result, with `preload`", starts.FIRST, SLOWER, program.PRELOADED),
-        Row("job in a new process, without forking", starts.NEW_PROCESS, SLOWER, peers=("spawn",)),
     ),
     verdict=(
-        "**Choose ProcessPoolExecutor or pebble** for jobs of less than a millisecond, and for scripts that finish within a second. "
+        "**Choose ProcessPoolExecutor or pebble** for many tiny jobs in chunks, and for scripts that finish within a second. "
         "pebble also survives crashes and enforces deadlines. zhit is worth its overhead if you need a [sandbox](sandbox.md), "
-        "[memory limits](memory.md) or one pool for several programs."
+        "[memory limits](memory.md) or one pool for several programs.",
     ),
 )
 
 SHELL = Question(
     Task.SHELL,
-    unit="shell command that calls `cat`",
     gist="slower than gearman and socat",
     setup="Each row times a whole command against a running server, which starts `cat` for each call or body.",
     rows=(
-        Row("call through `cat`", shell.CALL, SLOWER),
+        Row("call through `cat`", shell.CALL, SLOWER, headline="shell command that calls `cat`"),
         Row(f"{LARGE} from a file", shell.FROM_FILE, SLOWER),
     ),
     premises=(
@@ -183,20 +186,19 @@ SHELL = Question(
     ),
     verdict=(
         "**Choose socat** to move bytes to one known server, **gearman** for background jobs that may safely run again, and **NATS** for "
-        "plain messages. Choose zhit if scripts should share a program that is slow to start, or if a request must never run twice."
+        "plain messages. Choose zhit if scripts should share a program that is slow to start, or if a request must never run twice.",
     ),
 )
 
 BROADCASTS = Question(
     Task.BROADCASTS,
-    unit=f"broadcast to {SIZES.broadcast_workers[1]} workers",
     gist="faster than pdsh, but needs running workers",
     setup="`zhit broadcast` and pdsh both run `echo` in local shells, so the times include neither SSH nor a network.",
-    rows=(broadcast_to(SIZES.broadcast_workers[1]),),
+    rows=(broadcast_to(SIZES.broadcast_workers[1], is_headline=True),),
     premises=tuple(map(broadcast_to, SIZES.broadcast_workers[::2])),
     verdict=(
         "**Choose pdsh** if your hosts don't run zhit anyway, because it needs only SSH. Choose zhit to reach every worker rather than "
-        "every host, and to learn which ones froze or died."
+        "every host, and to learn which ones froze or died.",
     ),
 )
 

@@ -11,13 +11,15 @@ from tally import Comparison
 
 BEGIN = "<!-- benches/run.py writes the rest of this section. -->\n"
 NEXT_SECTION = "\n## "
+# The README promises default settings, so a peer that runs with others must be listed here.
+SETTINGS = {"Pyro5": ", with `marshal`", "pdsh": ", with `-R exec`"}
 
 
 def costs(comparisons: Sequence[Comparison]) -> str:
     lines = []
-    for question in QUESTIONS:
-        best = summary.best_alternative(question.task, question.rows[0], comparisons)
-        lines.append([question.unit, duration(best.ours), f"{best.peer} {duration(best.theirs)}"])
+    for task, row in ((question.task, row) for question in QUESTIONS for row in question.rows if row.headline):
+        best = summary.best_alternative(task, row, comparisons)
+        lines.append([row.headline, duration(best.ours), f"{best.peer} {duration(best.theirs)}{SETTINGS.get(best.peer, '')}"])
     return table(["zhit", "best alternative"], lines, corner="time per")
 
 

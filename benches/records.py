@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from c_server import measure as c
+from conditions import Conditions
 from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
@@ -25,7 +26,8 @@ DIGITS = 6  # Of each figure. More would only make the file larger.
 class Record:
     """One measurement of a section."""
 
-    conditions: tuple[str, ...]  # The date with the options, zhit's version, and the machine.
+    conditions: Conditions
+    date: str
     peers: tuple[str, ...]  # With their versions.
     was_busy: bool
     sizes: Sizes
@@ -40,7 +42,7 @@ def name_of(kind: type) -> str:
 CLASSES: dict[str, type] = {
     name_of(kind): kind
     for kinds in (
-        (Record, Sizes, c.Results, c.Recovery, full.Load, full.Turn, jobs.Batch, pool.Results),
+        (Record, Conditions, Sizes, c.Results, c.Recovery, full.Load, full.Turn, jobs.Batch, pool.Results),
         (programs.Results, programs.Snapshot, real.Library, real.Load, starts.Preloaded, starts.Row),
     )
     for kind in kinds
@@ -81,6 +83,8 @@ def load(file: Path) -> dict[str, Record]:
 
 
 def save(file: Path, records: dict[str, Record]) -> None:
-    """Writes one line per section, so that a diff shows which sections were measured."""
+    """Writes one line per section, so that a diff shows which sections were measured. An interruption leaves the old file whole."""
     lines = (f'"{name}": {json.dumps(encode(record), separators=(",", ":"))}' for name, record in sorted(records.items()))
-    file.write_text("{\n" + ",\n".join(lines) + "\n}\n")
+    draft = file.with_name(f"{file.name}.part")
+    draft.write_text("{\n" + ",\n".join(lines) + "\n}\n")
+    draft.replace(file)

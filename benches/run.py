@@ -5,10 +5,14 @@ benches/results.md gets every row. docs/benchmarks.md, its chart and the README'
 are measured until their margins can tell a difference of 20%; --row-seconds gives the other rows more time.
 
 Build PROGRAM from this checkout, because the pages name the checkout's commit. All sections take about 40 minutes, and need two cores
-without other work. If you name sections, the others keep their figures, dates and versions.
+without other work.
 
-The figures of every round are saved in benches/results.json; commit it with the pages. After a change to the wording, --render rewrites
-them from that file.
+The figures of every round are saved in benches/results.json after each section; commit that file with the pages. To resume an interrupted
+run, start it again without --restart: it measures the sections that are missing, or that found the machine busy. After a change to the
+wording, --render rewrites the pages from the saved figures.
+
+A page describes one build, on one machine, with one set of options. To replace the figures of another, pass --restart. To try a few
+sections, pass --page.
 
 The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The sections rpc
 and tls keep their builds in ~/.cache/zhit/benches-rpc, and need the SDK of .NET. All but python, recovery, real and jobs need some of the
@@ -23,8 +27,6 @@ from __future__ import annotations
 import argparse
 import compileall
 import os
-import platform
-import re
 import resource
 import shutil
 import signal
@@ -32,32 +34,29 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+import conditions
 import page
 import readme
 import records
 import summary
 from c_server.measure import cores
+from conditions import ROOT, Conditions
 from pool.measure import Exited
 from questions import MAIN_ROWS
 from records import Record
 from rounds import CACHE, MOST_ROUNDS, ROW_SECONDS, TINY, Plan
 from rpc import chart
-from sections import SECTIONS, Section, version
+from sections import SECTIONS, Section
 from tally import Comparison
 
-ROOT = Path(__file__).resolve().parent.parent
 SUMMARY, CHART, README = ROOT / "docs/benchmarks.md", ROOT / "docs" / chart.FILE, ROOT / "README.md"
 PAGE = ROOT / "benches/results.md"
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 IDLE_SECONDS = 1  # How long to watch the machine before a section.
 LEAST_IDLE_SHARE = 0.8  # With less idle time, the page says that the machine was busy.
-
-
-def git(*words: str) -> str:
-    return subprocess.run(["git", *words], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False).stdout.strip()
 
 
 def idle_seconds() -> float:
@@ -72,32 +71,6 @@ def is_machine_busy() -> bool:
     before = idle_seconds()
     time.sleep(IDLE_SECONDS)
     return idle_seconds() - before < LEAST_IDLE_SHARE * IDLE_SECONDS
-
-
-def release(program: str) -> str:
-    """Between releases, the program still reports the number of the last one."""
-    number = version(program, "--version")
-    if "\n## Unreleased" in (ROOT / "CHANGELOG.md").read_text():
-        return f"{number} with unreleased changes"
-    return number
-
-
-def conditions_of(plan: Plan) -> tuple[str, ...]:
-    """Returns the date and the method, zhit's version, and the machine."""
-    commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
-    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg", f":!{results_of(PAGE).relative_to(ROOT)}"):
-        commit += " with changes"
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
-    rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
-    options = [f"--row-seconds {plan.row_seconds}"] if plan.row_seconds != ROW_SECONDS else []
-    options += [f"--turn-scale {plan.scale}"] if plan.scale != 1 else []
-    if options and plan.rounds > 1:
-        rounds = f", with `{' '.join(options)}`"
-    machine = (
-        f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
-    )
-    return f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}", f"zhit {release(plan.program)} ({commit})", machine
 
 
 def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
@@ -138,6 +111,10 @@ def stale_files() -> list[str]:
 def render(file: Path) -> None:
     if not (saved := records.load(results_of(file))):
         sys.exit(f"cannot write {file}: {results_of(file)} has no results; measure first")
+    if len(found := {record.conditions for record in saved.values()}) > 1:
+        sys.exit(f"cannot write {file}: {results_of(file)} mixes {' with '.join(sorted(map(str, found)))}; measure again with --restart")
+    if file.resolve() == PAGE and (absent := [name for name in SECTIONS if name not in saved]):
+        sys.exit(f"cannot write {file}: the sections {' '.join(absent)} are missing; run benches/run.py PROGRAM to measure them")
     for path, text in texts(saved, file):
         path.write_text(text)
         print(f"wrote {path}")
@@ -145,7 +122,7 @@ def render(file: Path) -> None:
         print(f"warning: {doubt}", file=sys.stderr)
 
 
-def measure(plan: Plan, section: Section, conditions: tuple[str, ...]) -> Record:
+def measure(plan: Plan, section: Section, current: Conditions) -> Record:
     was_busy = plan.sizes is not TINY and is_machine_busy()
     start = time.monotonic()
     report = section.measure(plan)
@@ -153,32 +130,49 @@ def measure(plan: Plan, section: Section, conditions: tuple[str, ...]) -> Record
     if was_busy:
         lines.append("the machine was busy, and the page says so")
     print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
-    return Record(conditions, tuple(report.peers), was_busy, plan.sizes, report.results)
+    return Record(current, time.strftime("%Y-%m-%d", time.gmtime()), tuple(report.peers), was_busy, plan.sizes, report.results)
 
 
-def run(plan: Plan, sections: dict[str, Section], file: Path) -> None:
-    """Saves the results after each section and continues after a failure, so that only the failed sections need another run."""
-    saved, conditions, failed = records.load(results_of(file)), conditions_of(plan), []
-    for name, section in sections.items():
+def resumable(file: Path, current: Conditions) -> dict[str, Record]:
+    """Returns the saved sections, or exits if this run's figures would not be comparable with them."""
+    saved = records.load(results_of(file))
+    if other := next((record.conditions for record in saved.values() if record.conditions != current), None):
+        sys.exit(
+            f"cannot add to {results_of(file)}: a page describes one build on one machine; "
+            f"pass --restart to discard its figures, or --page FILE to write another page\n  saved: {other}\n  now:   {current}"
+        )
+    return saved
+
+
+def run(plan: Plan, names: Sequence[str], file: Path, restarts: bool = False) -> None:
+    """Measures the named sections, or else those that are due. It continues after a failure, so that only that section is left."""
+    current, failed = conditions.of(plan), []
+    saved = {} if restarts else resumable(file, current)
+    if not names:
+        names = [name for name in SECTIONS if name not in saved or saved[name].was_busy]
+        print(f"{len(SECTIONS) - len(names)} of {len(SECTIONS)} sections have already been measured", flush=True)
+    for name in names:
         try:
-            saved[name] = measure(plan, section, conditions)
+            saved[name] = measure(plan, SECTIONS[name], current)
         except (Exited, subprocess.SubprocessError, OSError, SystemExit) as error:
             if isinstance(error, SystemExit) and isinstance(error.code, int):
                 raise  # SIGTERM.
-            print(f"{section.label}: {error}", file=sys.stderr)
+            print(f"{SECTIONS[name].label}: {error}", file=sys.stderr)
             failed.append(name)
         else:
+            if conditions.of(plan) != current:
+                sys.exit(f"cannot save the section {name}: the build changed while it was measured; restore the build, or pass --restart")
             records.save(results_of(file), saved)
-    if len(failed) < len(sections):
-        render(file)
     if failed:
         sys.exit(f"cannot measure these sections: {' '.join(failed)}; see the errors above")
+    render(file)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
-    parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
+    parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure these, even again: {', '.join(SECTIONS)}")
+    parser.add_argument("--restart", action="store_true", help="discard the saved figures, once the first section has been measured")
     parser.add_argument(
         "--page", type=Path, metavar="FILE", help="write the page here, and the other files beside it [default: benches/results.md]"
     )
@@ -206,9 +200,8 @@ def main() -> None:
         sys.exit(f"cannot confirm the figures in {', '.join(stale)}: they differ from {results_of(PAGE).name}; run benches/run.py --render")
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
-    sections = {name: section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)}
     os.environ["PATH"] += f":/usr/sbin:{CACHE}/dotnet/lib/dotnet"
-    if what := next(missing(options.program, list(sections.values())), None):
+    if what := next(missing(options.program, [SECTIONS[name] for name in options.names or SECTIONS]), None):
         parser.error(f"cannot find {what}; see --help")
     if len(cores()) < 2 and not options.smoke:
         parser.error("cannot measure with one core; use a machine with two")
@@ -220,15 +213,10 @@ def main() -> None:
     program = os.path.abspath(shutil.which(options.program) or "")
     if options.smoke:
         with tempfile.TemporaryDirectory(prefix="zhit") as scratch:
-            run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page or Path(scratch, PAGE.name))
-    elif options.quick:
-        run(Plan(program, 1, QUICK_SCALE), sections, options.page or PAGE)
-    else:
-        run(
-            Plan(program, MOST_ROUNDS, options.turn_scale, row_seconds=options.row_seconds, main_rows=MAIN_ROWS),
-            sections,
-            options.page or PAGE,
-        )
+            run(Plan(program, 1, SMOKE_SCALE, TINY), options.names, options.page or Path(scratch, PAGE.name), options.restart)
+        return
+    full = Plan(program, MOST_ROUNDS, options.turn_scale, row_seconds=options.row_seconds, main_rows=MAIN_ROWS)
+    run(Plan(program, 1, QUICK_SCALE) if options.quick else full, options.names, options.page or PAGE, options.restart)
 
 
 if __name__ == "__main__":

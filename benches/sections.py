@@ -1,7 +1,7 @@
 """The sections of benches/results.md: what each one needs and measures, and its aims.
 
-To add one, add an entry to `SECTIONS` and run `benches/run.py PROGRAM NAME`. A section is measured as a whole and has its own date and
-versions, so rows that you want to measure separately belong in a section of their own. questions.py picks the rows for the manual.
+To add one, add an entry to `SECTIONS`, and try it with `benches/run.py PROGRAM NAME --page FILE`. An interrupted run repeats its last
+section, so keep each one to a few minutes. questions.py picks the rows for the manual.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ def answer(question: Question, comparisons: Sequence[Comparison]) -> Iterator[st
     yield f"## {question.task.value}"
     yield paragraph(question.setup)
     yield table(("zhit", "best alternative", "ratio"), (line(label, one) for label, one in shown), corner="time per")
-    yield paragraph(question.verdict)
+    yield from map(paragraph, question.verdict)
     if question.picture:
         yield question.picture
 
@@ -71,10 +71,7 @@ def overview() -> str:
 
 
 def method(records: Sequence[Record]) -> Iterator[str]:
-    conditions = page.usual_conditions(records)
-    yield paragraph(f"Measured by `benches/run.py` on {'; '.join(conditions)}.")
-    if any(record.conditions != conditions for record in records):
-        yield f"Some sections were measured separately, as [their results]({ALL_ROWS}) say."
+    yield from page.provenance(records)
     if any(record.was_busy for record in records):
         yield f"**The machine was busy during [some sections]({ALL_ROWS}), so their times are inflated and noisy.**"
     yield paragraph(

@@ -12,7 +12,9 @@ import contextlib
 from dataclasses import dataclass
 from functools import partial
 
+import processes
 import servers
+from c_server.measure import cores
 from pool.measure import Pages
 from ratios import Figure
 from rounds import TINY, Figures, Plan, Sizes
@@ -28,7 +30,7 @@ JVM_WARM_SECONDS = 25  # After 5 s, a web request still takes twice the CPU time
 PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
-CALL, WEB_REQUEST = "call", "web request"
+CALL, WEB_REQUEST, ON_ONE_CORE = "call", "web request", "web request on one core"
 COMPARED = (PYTHON, JAVA)  # Debian has no .NET packages for the peers.
 CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
 
@@ -41,6 +43,7 @@ class Load:
     name: str
     size: int
     jit_seconds: float = 0.5  # Java and .NET run it for so long before the first round.
+    most_cores: int | None = None  # For the caller and the servers together.
 
 
 def title(row: str, language: str) -> str:
@@ -52,6 +55,7 @@ def loads(sizes: Sizes) -> dict[str, Load]:
     return {
         CALL: Load("call", 0, 3),
         WEB_REQUEST: Load("pages", 1, 2),
+        ON_ONE_CORE: Load("pages", 1, most_cores=1),
         f"web request, {PAGES} at a time": Load("pages", PAGES),
         f"{RECORDS:,} records": Load("records", RECORDS, 1.5),
         f"{DOUBLES:,} doubles": Load("doubles", DOUBLES, 1),
@@ -94,18 +98,21 @@ def measure(plan: Plan) -> Results:
     programs = build.everything(SUBJECTS, is_optimized=plan.sizes is not TINY)
     results: Results = {language: {} for language in CLIENTS}
     with contextlib.ExitStack() as stack:
-        clients = {}
+        clients, folders = {}, []
         for language, subjects in CLIENTS.items():
             for subject in subjects:
                 site = stack.enter_context(servers.temporary())
                 address = start_server(site, plan, programs, language, subject)
                 process = site.start("env", *client_command(programs, language, subject), address, has_pipes=True)
                 clients[language, subject] = Pages(process, site.folder / "log")
+                folders.append(str(site.folder))
         for (language, _), client in clients.items():
             client.result()
             if language == JAVA:
                 client.ask("pages", 1, warm_seconds(plan, JVM_WARM_SECONDS), False, 0)
         for row, load in loads(plan.sizes).items():
+            for member in (member for folder in folders for member in processes.marked(folder)):
+                processes.confine(member, cores()[: load.most_cores])
             for languages in (PYTHON,), (JAVA, DOTNET):
                 group = {key: client for key, client in clients.items() if key[0] in languages}
                 times = measure_row(plan, title(row, languages[0]), load, group)

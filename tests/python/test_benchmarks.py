@@ -5,6 +5,7 @@ import importlib
 import math
 import random
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -147,7 +148,7 @@ def simulated_records(load, factor, noise=0.0, rounds=6):
         return value
 
     return {
-        name: dataclasses.replace(record, conditions=("today", "zhit 1"), results=rebuilt(record.results, name in ("jobs", "full")))
+        name: dataclasses.replace(record, results=rebuilt(record.results, name in ("jobs", "full")))
         for name, record in saved_records(load).items()
     }
 
@@ -181,10 +182,10 @@ def test_the_pages_the_chart_and_the_readme_give_the_same_verdict(load, factor, 
         assert len(rows) >= len(question.rows)
         assert all(cell in row for row in rows)
         assert sum("**" in row for row in rows) == 1
-    assert chart.count(f">{cell}<") == 32
+    assert chart.count(f">{cell}<") == 36
     assert ('class="slower"' in chart) == (factor == 2)
-    assert [f"| {time} |" in line for line in costs.splitlines()][2:] == [True] * 5
-    assert len(costs.split()) <= 90
+    assert [f"| {time} |" in line for line in costs.splitlines()][2:] == [True] * 6
+    assert len(costs.split()) <= 18 * 6
 
 
 def test_the_summary_names_the_fastest_alternative(load):
@@ -230,30 +231,108 @@ def test_saved_records_give_the_same_files(load, tmp_path):
     assert generated(load, records.load(tmp_path / "results.json")) == generated(load, saved)
 
 
-def test_a_run_keeps_the_figures_and_versions_of_other_sections_and_survives_a_failure(load, tmp_path, monkeypatch):
-    run, records, sections, rounds = map(load, ("run", "records", "sections", "rounds"))
-    file, before = tmp_path / "page.md", simulated_records(load, 0.5)
-    records.save(run.results_of(file), before)
-    monkeypatch.setattr(run, "conditions_of", lambda _: ("tomorrow", "zhit 1"))
+class Bench:
+    """Runs benches/run.py with sections that take no time. A name in `failures` raises that exception, once."""
 
-    def fail(_):
-        raise SystemExit("cannot measure")
+    def __init__(self, load, folder, monkeypatch):
+        self.script, self.rounds, self.measured, self.failures = load("run"), load("rounds"), [], {}
+        self.page, self.program = folder / "page.md", folder / "zhit"
+        self.build("first")
+        saved = saved_records(load)
 
-    def succeed(_):
-        return sections.Report(["peer 2"], simulated_records(load, 2)["jobs"].results, [])
+        def measure(name, _):
+            if name in self.failures:
+                raise self.failures.pop(name)
+            self.measured.append(name)
+            return load("sections").Report(saved[name].peers, saved[name].results, [])
 
-    chosen = {name: dataclasses.replace(sections.SECTIONS[name], measure=how) for name, how in (("rpc", fail), ("jobs", succeed))}
+        for name, section in self.script.SECTIONS.items():
+            monkeypatch.setitem(self.script.SECTIONS, name, dataclasses.replace(section, measure=partial(measure, name)))
+        monkeypatch.setattr(self.script, "is_machine_busy", lambda: False)
+
+    def build(self, name):
+        self.program.write_text(f"#!/bin/sh\necho zhit 1.0.0 # {name}\n")
+        self.program.chmod(0o755)
+
+    def run(self, *names, scale=1, restarts=False):
+        self.measured = []
+        self.script.run(self.rounds.Plan(str(self.program), self.rounds.MOST_ROUNDS, scale), names, self.page, restarts)
+        return self.measured
+
+
+@pytest.fixture
+def bench(load, tmp_path, monkeypatch):
+    return Bench(load, tmp_path, monkeypatch)
+
+
+def test_a_run_resumes_after_a_failure_and_an_interruption(bench):
+    bench.failures = {"rpc": SystemExit("cannot measure"), "roundtrip": KeyboardInterrupt()}
+    with pytest.raises(KeyboardInterrupt):
+        bench.run()
+    assert bench.run() == ["rpc", "roundtrip", "forwarded"]
+    assert bench.page.read_text().count("\n## ") == len(bench.script.SECTIONS) + 1
+    assert bench.run() == []
+    assert bench.run("jobs") == ["jobs"]
+
+
+def test_a_failed_section_fails_the_run(bench):
+    bench.failures = {"rpc": SystemExit("cannot measure")}
     with pytest.raises(SystemExit, match="these sections: rpc;"):
-        run.run(rounds.Plan("", 1, 1, rounds.TINY), chosen, file)
-    old, new = (dict(part.split("\n", 1) for part in text.split("\n## ")[1:]) for text in (generated(load, before)[0], file.read_text()))
-    assert [heading for heading in old if old[heading] != new[heading]] == ["Jobs"]
-    assert "This section was measured separately: tomorrow. Its peers were peer 2." in new["Jobs"]
-    assert "Some sections were measured separately" in file.with_suffix(".summary.md").read_text()
+        bench.run()
+
+
+def test_a_section_that_found_the_machine_busy_is_measured_again(bench, monkeypatch):
+    answers = iter([False, True])
+    monkeypatch.setattr(bench.script, "is_machine_busy", lambda: next(answers, False))
+    bench.run()
+    assert "The machine was busy" in bench.page.read_text()
+    assert bench.run() == ["rpc"]
+    assert "The machine was busy" not in bench.page.read_text()
+
+
+@pytest.mark.parametrize("change", ["program", "machine", "options"])
+def test_a_page_refuses_figures_from_other_conditions(bench, load, monkeypatch, change):
+    bench.run("c", "jobs")
+    results, scale = bench.script.results_of(bench.page), 0.5 if change == "options" else 1
+    before = results.read_text()
+    if change == "program":
+        bench.build("second")
+    if change == "machine":
+        monkeypatch.setattr(load("conditions"), "machine", lambda: "another machine")
+    with pytest.raises(SystemExit, match="one build on one machine; pass --restart"):
+        bench.run("shell", scale=scale)
+    assert (bench.measured, results.read_text()) == ([], before)
+    bench.run("shell", scale=scale, restarts=True)
+    assert re.findall("^## (.*)", bench.page.read_text(), re.MULTILINE) == ["Shell commands", "Versions"]
+
+
+def test_a_section_is_dropped_if_the_program_was_rebuilt_meanwhile(bench, load, monkeypatch):
+    bench.run("c")
+    monkeypatch.setattr(bench.script, "is_machine_busy", lambda: bench.build("second"))
+    with pytest.raises(SystemExit, match="the build changed"):
+        bench.run("jobs")
+    assert list(load("records").load(bench.script.results_of(bench.page))) == ["c"]
+
+
+def test_results_that_were_merged_from_two_builds_are_not_rendered(bench, load):
+    records, results = load("records"), bench.script.results_of(bench.page)
+    bench.run("c")
+    records.save(results, {**saved_records(load), **records.load(results)})
+    with pytest.raises(SystemExit, match="mixes zhit"):
+        bench.script.render(bench.page)
+
+
+def test_the_published_page_needs_every_section(bench, monkeypatch):
+    monkeypatch.setattr(bench.script, "PAGE", bench.page)
+    with pytest.raises(SystemExit, match="the sections rpc tls .* are missing"):
+        bench.run("c")
+    assert not bench.page.exists()
 
 
 def test_the_published_files_agree_with_the_saved_results(load):
     run, saved = load("run"), saved_records(load)
     assert saved.keys() == run.SECTIONS.keys(), "measure the missing sections with benches/run.py"
+    assert len({record.conditions for record in saved.values()}) == 1, "measure all sections with benches/run.py --restart"
     assert run.stale_files() == [], "run benches/run.py --render"
     _, comparisons = run.write_page(saved)
     assert load("summary").is_complete(comparisons)

@@ -28,7 +28,6 @@ static void download(Cart &, int64_t size, std::ostream &target) {
 
 int main() {
     zhit::server server;
-    server.options.setup = [](void *, void **) { return 0; }; // Keeps the threads, as the peers do.
     server.record<Article>("Article")
         .field("number", &Article::number)
         .field("title", &Article::title)
