@@ -108,7 +108,7 @@ NATIVE = Question(
         "one is free. Ice hands each call from thread to thread, so it slows down when those threads wake each other across cores.",
         "Over TLS, Ice wins call by call, because the listener relays each one. "
         "[`later`](../libraries/reference.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls "
-        "match that, and beat it on loopback. **Choose Ice or gRPC** if your "
+        "match that, and beat it from Java on loopback. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
         "you only need to spread many short connections over servers that manage themselves.",
     ),
@@ -149,7 +149,7 @@ CLASS = Question(
 
 JOBS = Question(
     Task.JOBS,
-    gist="close to a process pool, but slower to start",
+    gist="close to a process pool from 2 ms per job, but slower to start",
     setup=(
         "`zhit.Executor` runs jobs on two servers that import the code themselves, as with spawn. "
         "pebble and ProcessPoolExecutor fork the caller instead."
