@@ -45,7 +45,8 @@ class Question:
     setup: str
     rows: tuple[Row, ...]
     premises: tuple[Row, ...]  # The verdict also relies on these rows, but only benches/results.md shows them.
-    verdict: tuple[str, ...]  # Its paragraphs.
+    verdict: str
+    explanation: str = ""  # Comes before the verdict.
     picture: str = ""
 
     @property
@@ -102,15 +103,17 @@ NATIVE = Question(
         Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),
         Row("new connection to an unchanged Redis", forwarded.CONNECTION, SLOWER),
     ),
-    verdict=(
+    explanation=(
         "A single call is faster than Ice's, but reserving a thread costs so much that a short web request rarely comes out ahead. That "
         "ratio varies with the machine, as the row on one core shows. zhit needs more CPU time, and spends part of it on a second core if "
-        "one is free. Ice hands each call from thread to thread, so it slows down when those threads wake each other across cores.",
+        "one is free. Ice hands each call from thread to thread, so it slows down when those threads wake each other across cores."
+    ),
+    verdict=(
         "Over TLS, Ice wins call by call, because the listener relays each one. "
         "[`later`](../libraries/reference.md#send-calls-together) takes a third of Ice's time at a distance. Ice's asynchronous calls "
         "match that, and beat it from Java on loopback. **Choose Ice or gRPC** if your "
         "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
-        "you only need to spread many short connections over servers that manage themselves.",
+        "you only need to spread many short connections over servers that manage themselves."
     ),
     picture=f"![{chart.TITLE}]({chart.FILE})",
 )
@@ -143,7 +146,7 @@ CLASS = Question(
         "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. After a crash, the new server "
         "imports your library again, unless you use [`preload`](preload.md). **Choose pebble** if the whole request "
         "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
-        "rarely busy.",
+        "rarely busy."
     ),
 )
 
@@ -167,7 +170,7 @@ JOBS = Question(
     verdict=(
         "**Choose ProcessPoolExecutor or pebble** for many tiny jobs in chunks, and for scripts that finish within a second. "
         "pebble also survives crashes and enforces deadlines. zhit is worth its overhead if you need a [sandbox](sandbox.md), "
-        "[memory limits](memory.md) or one pool for several programs.",
+        "[memory limits](memory.md) or one pool for several programs."
     ),
 )
 
@@ -186,7 +189,7 @@ SHELL = Question(
     ),
     verdict=(
         "**Choose socat** to move bytes to one known server, **gearman** for background jobs that may safely run again, and **NATS** for "
-        "plain messages. Choose zhit if scripts should share a program that is slow to start, or if a request must never run twice.",
+        "plain messages. Choose zhit if scripts should share a program that is slow to start, or if a request must never run twice."
     ),
 )
 
@@ -198,7 +201,7 @@ BROADCASTS = Question(
     premises=tuple(map(broadcast_to, SIZES.broadcast_workers[::2])),
     verdict=(
         "**Choose pdsh** if your hosts don't run zhit anyway, because it needs only SSH. Choose zhit to reach every worker rather than "
-        "every host, and to learn which ones froze or died.",
+        "every host, and to learn which ones froze or died."
     ),
 )
 

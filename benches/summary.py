@@ -60,7 +60,7 @@ def answer(question: Question, comparisons: Sequence[Comparison]) -> Iterator[st
     yield f"## {question.task.value}"
     yield paragraph(question.setup)
     yield table(("zhit", "best alternative", "ratio"), (line(label, one) for label, one in shown), corner="time per")
-    yield from map(paragraph, question.verdict)
+    yield from map(paragraph, filter(None, (question.explanation, question.verdict)))
     if question.picture:
         yield question.picture
 
