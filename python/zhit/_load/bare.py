@@ -29,6 +29,10 @@ from zhit._wire.values import STANDARD_LIBRARY
 if TYPE_CHECKING:
     from zhit._load.quick_exit import QuickExit
 
+with contextlib.suppress(ImportError):  # A copy that loads native modules itself cannot exit quickly.
+    import _multiprocessing  # type: ignore[import-not-found]  # noqa: F401
+    import _posixshmem  # type: ignore[import-not-found]  # noqa: F401
+
 # Virtual environments, editable installs and Ubuntu load these in every interpreter. They only install hooks.
 _HOOKS = ("_distutils_hack", "_virtualenv", "__editable__", "apport_python_hook")
 _SITECUSTOMIZE_OF_DEBIAN = b"try: import apport_python_hook except ImportError: pass else: apport_python_hook.install()"
