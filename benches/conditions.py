@@ -1,4 +1,4 @@
-"""What a run measures, how and where. All sections of a page share these conditions, because figures from others are not comparable."""
+"""The build, machine and options of a run. All sections of a page share them, because other figures would not be comparable."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Conditions:
     release: str  # zhit's version, and the last commit that changed the product.
     digest: str  # Of the program and of the uncommitted changes, which `release` doesn't identify.
     machine: str
-    options: str  # Those of run.py that change the rounds.
+    options: str  # The options of run.py that change the rounds.
 
     def __str__(self) -> str:
         return f"{self.release}, build {self.digest}, on {self.machine}" + (f", with `{self.options}`" if self.options else "")

@@ -145,7 +145,7 @@ def resumable(file: Path, current: Conditions) -> dict[str, Record]:
 
 
 def run(plan: Plan, names: Sequence[str], file: Path, restarts: bool = False) -> None:
-    """Measures the named sections, or else those that are due. It continues after a failure, so that only that section is left."""
+    """Measures the named sections, or else all that are due. It continues after a failure, so that only that section is left."""
     current, failed = conditions.of(plan), []
     saved = {} if restarts else resumable(file, current)
     if not names:
