@@ -214,6 +214,8 @@ EXITS = {
     "generator": SAVE + "def wait(save):\n try: yield\n finally: save()\nthing = wait(save); next(thing)",
     "callback": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.ref(json.thing, save); thing = None",
     "proxy": SAVE + "import json, weakref; json.thing = {{1}}; os.ref = weakref.proxy(json.thing, save); thing = None",
+    "local": "import sys, threading; sys.own = threading.local(); sys.own.f = open('{name}', 'w'); thing = sys.own.f.write('saved')",
+    "tracker": SAVE + "from multiprocessing import resource_tracker as r; thing = r.ensure_running(); r.ResourceTracker.__del__ = save",
     "frozen": FILE + "; import gc; gc.freeze(); gc.unfreeze()",
     "old": FILE + "; import gc; gc.collect()",
     "handler": SAVE + "import atexit; thing = atexit.register(save)",
@@ -234,6 +236,7 @@ def test_a_copy_frees_its_objects_at_the_exit_if_any_could_notice(site):
     equal(site.log("user"), "")
 
 
+@pytest.mark.modes("program", "python39", "python314")
 def test_a_copy_exits_without_freeing_objects_that_cannot_notice(site):
     """With PYTHONVERBOSE, Python logs each module that it frees."""
     if not getattr(sys, "_is_gil_enabled", lambda: True)():

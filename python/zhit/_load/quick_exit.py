@@ -16,7 +16,13 @@ from types import ModuleType
 from typing import Any
 
 # The callbacks of weak references that only update a container of the standard library, by the start of their qualified names.
-_HARMLESS_CALLBACKS = ("WeakSet.__init__.", "WeakKeyDictionary.__init__.", "WeakValueDictionary.__init__.", "_destroy")
+_HARMLESS_CALLBACKS = (
+    "WeakSet.__init__.",
+    "WeakKeyDictionary.__init__.",
+    "WeakValueDictionary.__init__.",
+    "_destroy",
+    "tuple.clear_locals",  # of `threading.local`
+)
 
 
 def age_objects() -> None:
@@ -75,7 +81,7 @@ def _may_notice(objects: list[Any]) -> bool:
     """Python code needs a finalizer or a weak reference's callback to notice, whereas native code can act in any deallocator."""
     kinds = set(map(type, objects))
     new_classes = (one for one in objects if issubclass(type(one), type))  # The collector may not track their instances.
-    if any(_has_finalizer(kind) for kind in (*kinds - {socket.socket, _Last}, *new_classes)):
+    if any(_has_finalizer(kind) for kind in kinds.union(new_classes) - _harmless_classes()):
         return True
     # A proxy hides its callback.
     if any(issubclass(kind, (ExtensionFileLoader, *weakref.ProxyTypes)) for kind in kinds):
@@ -84,6 +90,12 @@ def _may_notice(objects: list[Any]) -> bool:
         return True
     callbacks = (one.__callback__ for one in objects if issubclass(type(one), weakref.ref))
     return not all(getattr(one, "__qualname__", "").startswith(_HARMLESS_CALLBACKS) for one in callbacks if one is not None)
+
+
+def _harmless_classes() -> set[type]:
+    """Every server has a resource tracker, whose finalizer does nothing unless multiprocessing has started the tracker's process."""
+    tracker = getattr(sys.modules.get("multiprocessing.resource_tracker"), "_resource_tracker", None)
+    return {socket.socket, _Last, *([type(tracker)] if getattr(tracker, "_fd", None) is None else [])}
 
 
 def _has_finalizer(kind: type) -> bool:
