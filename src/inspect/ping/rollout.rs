@@ -48,7 +48,8 @@ impl Rollout {
                 ));
             }
         }
-        let advice = warning.unwrap_or_else(|| format!("copy one to all hosts, and run {zhit} reload --all"));
+        let advice =
+            warning.unwrap_or_else(|| format!("copy one to all hosts, and run {zhit} reload --all --layout-only"));
         notes.extend(self.disagreements(&advice));
         notes
     }
@@ -125,7 +126,7 @@ mod tests {
         };
         assert_eq!(add("alpha", "1.0.0", 1), [""; 0]);
         assert_eq!(add("beta", "1.1.0", 2), [""; 0]);
-        let note = "the hosts use different layouts (one on alpha; another on gamma); copy one to all hosts, and run zhit reload --all";
+        let note = "the hosts use different layouts (one on alpha; another on gamma); copy one to all hosts, and run zhit reload --all --layout-only";
         assert_eq!(add("gamma", "1.0.0", 2), [note]);
         assert_eq!(add("gamma", "1.0.0", 1), [""; 0]);
         let versions = "the hosts run different zhit versions (1.0.0 on alpha,gamma; 1.1.0 on beta)";
