@@ -73,12 +73,12 @@ def broadcast_to(workers: int, is_headline: bool = False) -> Row:
 
 NATIVE = Question(
     Task.NATIVE,
-    gist="faster than gRPC; faster than Ice for a single call, but usually not for a whole web request",
+    gist="faster than gRPC; faster than Ice for a single call, but only on some machines for a whole web request",
     setup=f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls.",
     rows=(
         from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE, "local web request from Python to C++"),
         Row("the same, on one core", rpc.title(rpc.ON_ONE_CORE, rpc.PYTHON), SLOWER),
-        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
+        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, (1 / 2, 3 / 2)),
         over_tls(tls.ALONE, rpc.JAVA, SLOWER),
         with_later(tls.ALONE, rpc.JAVA, rpc.ICE, FASTER),
         with_later(tls.ALONE, rpc.JAVA, tls.ASYNCHRONOUS, CLOSE),
@@ -104,9 +104,9 @@ NATIVE = Question(
         Row("new connection to an unchanged Redis", forwarded.CONNECTION, SLOWER),
     ),
     explanation=(
-        "A single call is faster than Ice's, but reserving a thread costs so much that a short web request rarely comes out ahead. That "
-        "ratio varies with the machine, as the row on one core shows. zhit needs more CPU time, and spends part of it on a second core if "
-        "one is free. Ice hands each call from thread to thread, so it slows down when those threads wake each other across cores."
+        "A single call is faster than Ice's, but don't count on a lead for a short web request: zhit has won those rows on some machines "
+        "and lost them on others. Reserving a thread takes CPU time, so from Python, zhit loses on one core or with many callers. Ice hands "
+        "each call from thread to thread, so it falls behind on a machine where waking another core is slow."
     ),
     verdict=(
         "Over TLS, Ice wins call by call, because the listener relays each one. "
