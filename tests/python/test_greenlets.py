@@ -58,6 +58,12 @@ exiting = threading.Event()
 threading._register_atexit(exiting.set)
 threading.Thread(target=lambda: print(exiting.wait() and greenlets.popen(["true"]).wait())).start()
 """
+ENDLESS_THREAD = """
+import threading, time
+from zhit._load import greenlets
+thread = threading.Thread(target=time.sleep, args=[600], daemon=True)
+thread.start()
+"""
 APPLICATION = """
 def application(environ, start_response):
     start_response("200 OK", [])
@@ -144,8 +150,20 @@ assert os.path.exists("ended")
 
 @pytest.mark.modes("children")
 def test_late_teardown_is_killed_quietly(site, patch):
-    run(site, patch + POOL + "touch('hold'); pool = zhit.Pool(Engine, grace=0.1); pool.start(); pool.close()")
+    """The grace is longer than one of the timed waits in `close`."""
+    run(site, patch + POOL + "touch('hold'); pool = zhit.Pool(Engine, grace=1); pool.start(); pool.close()")
     assert not (site.folder / "ended").exists()
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["greenlet", "thread"])
+def test_a_join_returns_when_its_time_is_up(site, patch, is_late):
+    source = "greenlets.join(thread, 0.01); print(thread.is_alive())"
+    assert run(site, (ENDLESS_THREAD + patch if is_late else patch + ENDLESS_THREAD) + source) == "True\n"
+
+
+def test_a_join_lets_the_callers_own_timeout_through(site):
+    source = "with eventlet.Timeout(0.01, False): greenlets.join(thread, 600); print('swallowed')"
+    assert run(site, PATCHES["eventlet"] + ENDLESS_THREAD + source) == ""
 
 
 @with_both_kinds_of_servers

@@ -15,6 +15,7 @@ from zhit._children.flows import Flow
 from zhit._children.frames import BEGIN, END, OWN_SIGINT, QUIT, READY
 from zhit._children.leases import WAKE_SECONDS, Call, Lease
 from zhit._children.processes import Process
+from zhit._load import greenlets
 from zhit.client import _NUMBERS, _PART, _TIMED_OUT, LONG_PIECE, Failed, Lost, Timeout, _frame, _Parser, _without_sigpipe
 from zhit.server import CANCELLED
 
@@ -159,7 +160,7 @@ class Child:
             self._run(lease, call, sender.is_alive)
         finally:
             flow.end()
-        sender.join(EXIT_SECONDS)
+        greenlets.join(sender, EXIT_SECONDS)
         if sender.is_alive():
             raise Gone("does not read the rest of a stream")
 

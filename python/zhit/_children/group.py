@@ -15,6 +15,7 @@ from zhit._caller.forks import daemon
 from zhit._children.child import TICK_SECONDS, Child, Gone
 from zhit._children.leases import WAKE_SECONDS, Lease, Steps, Wake
 from zhit._children.processes import Process
+from zhit._load import greenlets
 from zhit._warning import warn_once
 from zhit._wire import failures
 from zhit._wire.markers import Load
@@ -139,7 +140,7 @@ class Group:
             self._changed.notify_all()
         for thread in self.threads.copy():
             while thread.is_alive() and not ((child := self.threads.get(thread)) and child.has_open_hit()):
-                thread.join(WAKE_SECONDS)
+                greenlets.join(thread, WAKE_SECONDS)
 
     def _is_over(self) -> bool:
         return bool(self.failure) or (self.is_closing and not self._waiting) or self.pid != os.getpid()

@@ -25,6 +25,15 @@ def replace_threads() -> bool:
     return threading.get_ident.__module__.startswith(("gevent", "eventlet"))
 
 
+def join(thread: threading.Thread, seconds: float) -> None:
+    """From Python 3.13, eventlet's `join` raises when its time is up. So a silent timer, which is due just before, ends the wait."""
+    if sys.version_info >= (3, 13) and threading.get_ident.__module__.startswith("eventlet"):
+        with sys.modules["eventlet"].Timeout(seconds, False):
+            thread.join(seconds)
+    else:
+        thread.join(seconds)
+
+
 def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
     """Starts a process. gevent's `Popen` works only on the main thread, which is where all threads run if they are greenlets."""
     start = subprocess.Popen
