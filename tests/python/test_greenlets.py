@@ -161,6 +161,12 @@ def test_a_join_returns_when_its_time_is_up(site, patch, is_late):
     assert run(site, (ENDLESS_THREAD + patch if is_late else patch + ENDLESS_THREAD) + source) == "True\n"
 
 
+def test_a_join_returns_on_a_coarse_clock(site):
+    """Timers that are due at the same time run in the order of their addresses."""
+    source = "eventlet.hubs.get_hub().clock = lambda: round(time.monotonic(), 2)\nfor _ in range(5000): greenlets.join(thread, 0)"
+    run(site, PATCHES["eventlet"] + ENDLESS_THREAD + source)
+
+
 def test_a_join_lets_the_callers_own_timeout_through(site):
     source = "with eventlet.Timeout(0.01, False): greenlets.join(thread, 600); print('swallowed')"
     assert run(site, PATCHES["eventlet"] + ENDLESS_THREAD + source) == ""

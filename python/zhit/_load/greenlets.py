@@ -10,6 +10,8 @@ import threading
 from types import FrameType, ModuleType
 from typing import Any
 
+_TIMER_GAP_SECONDS = 0.001  # eventlet runs timers that are due together in no fixed order.
+
 
 def original(module: ModuleType, name: str) -> Any:
     """Returns the unpatched function. While it blocks, no greenlet can run."""
@@ -29,7 +31,7 @@ def join(thread: threading.Thread, seconds: float) -> None:
     """From Python 3.13, eventlet's `join` raises when its time is up. So a silent timer, which is due just before, ends the wait."""
     if sys.version_info >= (3, 13) and threading.get_ident.__module__.startswith("eventlet"):
         with sys.modules["eventlet"].Timeout(seconds, False):
-            thread.join(seconds)
+            thread.join(seconds + _TIMER_GAP_SECONDS)
     else:
         thread.join(seconds)
 
